@@ -9,7 +9,7 @@ void *raft_mem_alloc(size_t n, size_t size)
 {
     void *p = calloc(n > 0 ? n : 1, size > 0 ? size : 1);
 
-    if (p == NULL) {
+    if (p == nullptr) {
         abort();
     }
     return p;
@@ -21,7 +21,7 @@ void *raft_mem_realloc(void *old, size_t n, size_t size)
 
     ASSERT(size > 0 && n <= SIZE_MAX / size);
     p = realloc(old, n > 0 ? n * size : 1);
-    if (p == NULL) {
+    if (p == nullptr) {
         abort();
     }
     return p;

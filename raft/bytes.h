@@ -31,7 +31,7 @@ static inline const uint8_t *reader_bytes(struct reader *in, size_t n)
 
     if (in->is_short || in->left < n) {
         in->is_short = true;
-        return NULL;
+        return nullptr;
     }
     in->at += n;
     in->left -= n;
@@ -44,7 +44,7 @@ static inline uint64_t reader_number(struct reader *in, size_t n)
     const uint8_t *bytes = reader_bytes(in, n);
     uint64_t value = 0;
 
-    for (size_t i = 0; bytes != NULL && i < n; i++) {
+    for (size_t i = 0; bytes != nullptr && i < n; i++) {
         value |= (uint64_t)bytes[i] << (8 * i);
     }
     return value;

@@ -54,10 +54,10 @@ static void check_progress(const struct raft *r, const struct progress *p)
 
 static void check_restore(const struct raft *r)
 {
-    ASSERT(!r->is_installing || r->restore != NULL);
+    ASSERT(!r->is_installing || r->restore != nullptr);
     ASSERT(!r->is_installing || !log_is_restoring(&r->log));
-    ASSERT((r->restore != NULL) == snapshot_is_restoring(r));
-    ASSERT(r->restore == NULL || r->role == RAFT_FOLLOWER);
+    ASSERT((r->restore != nullptr) == snapshot_is_restoring(r));
+    ASSERT(r->restore == nullptr || r->role == RAFT_FOLLOWER);
 }
 
 /*

@@ -401,7 +401,7 @@ void config_history_init(struct config_history *h, raft_index index,
     struct raft_configuration first = {};
 
     *h = (struct config_history){};
-    if (c != NULL) {
+    if (c != nullptr) {
         config_copy(&first, c);
     }
     config_history_push(h, index, &first);

@@ -45,10 +45,10 @@ static void set_role(struct raft *r, enum raft_election_role to)
     ASSERT(role_change_is_valid(r->role, to));
     if (to != RAFT_PRE_CANDIDATE) {
         raft_mem_free(e->term_votes);
-        e->term_votes = NULL;
+        e->term_votes = nullptr;
     } else if (r->role == RAFT_CANDIDATE) {
         e->term_votes = e->granted;
-        e->granted = NULL;
+        e->granted = nullptr;
     }
     r->role = to;
 }
@@ -580,7 +580,7 @@ void election_response(struct raft *r, const struct raft_message *m)
     if (r->role == (is_pre ? RAFT_PRE_CANDIDATE : RAFT_CANDIDATE) &&
         m->term == expected && r->election.own_vote_counted) {
         record_vote(r, m->from, !m->reject);
-    } else if (!is_pre && !m->reject && r->election.term_votes != NULL) {
+    } else if (!is_pre && !m->reject && r->election.term_votes != nullptr) {
         ASSERT(m->term == r->current_term);
         record_late_vote(r, m->from);
     }
@@ -615,14 +615,14 @@ static void transfer_if_others_sync(struct raft *r)
 
     if (e->transferee != 0) {
         p = replication_progress(r, e->transferee);
-        if (p != NULL && p->cannot_campaign) {
+        if (p != nullptr && p->cannot_campaign) {
             e->transferee = 0; /* accept proposals again */
         }
     } else if (e->stall_noop_index == 0) {
         e->stall_noop_index = replication_append_noop(r);
     } else if (replication_quorum_can_sync(r, e->stall_noop_index)) {
         p = replication_choose_transferee(r);
-        if (p != NULL && !p->cannot_campaign &&
+        if (p != nullptr && !p->cannot_campaign &&
             p->match_index >= e->stall_noop_index) {
             e->stall_noop_index = 0; /* another attempt needs a new no-op */
             begin_transfer(r, p);
@@ -647,7 +647,7 @@ static uint64_t transfer_timeout_ticks(const struct raft *r)
     uint64_t two_syncs = 2 * r->election.transfer_commit_ticks;
     uint64_t limit = r->options.disk_stall_ticks;
 
-    if (p != NULL && !replication_is_recent(r, p) &&
+    if (p != nullptr && !replication_is_recent(r, p) &&
         p->match_index < log_last_index(&r->log)) {
         return r->options.election_ticks;
     }
@@ -788,7 +788,7 @@ void raft_report_unreachable(struct raft *r, raft_id id)
     struct progress *p = replication_progress(r, id);
 
     ASSERT(!r->ready_pending);
-    if (p != NULL && id != r->options.id) {
+    if (p != nullptr && id != r->options.id) {
         progress_interrupted(p, log_last_index(&r->log), r->now);
         progress_forget_match(p, log_first_index(&r->log));
     }
@@ -859,7 +859,7 @@ void election_step_down(struct raft *r)
     ASSERT(r->role == RAFT_LEADER);
     r->election.steps_down = true;
     r->election.step_down_since = r->now;
-    if (r->election.transferee == 0 && p != NULL) {
+    if (r->election.transferee == 0 && p != nullptr) {
         begin_transfer(r, p);
     }
 }

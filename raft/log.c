@@ -24,9 +24,9 @@ static const uint8_t *copy_data(const uint8_t *data, size_t size)
     void *copy;
 
     if (size == 0) {
-        return NULL;
+        return nullptr;
     }
-    copy = raft_mem_realloc(NULL, size, 1);
+    copy = raft_mem_realloc(nullptr, size, 1);
     memcpy(copy, data, size);
     return copy;
 }
@@ -178,7 +178,7 @@ void log_all_is_stable(struct log *l)
 
 static void free_later(struct log *l, const uint8_t *data)
 {
-    if (l->n_batches == 0 || data == NULL) {
+    if (l->n_batches == 0 || data == nullptr) {
         raft_mem_free((void *)data);
         return;
     }
@@ -312,7 +312,7 @@ void log_next_batch(struct log *l, uint64_t now, struct raft_ready *rd)
     size_t n = (size_t)(last - l->submitted_index);
 
     if (n > 0) {
-        b->entries = raft_mem_realloc(NULL, n, sizeof(*b->entries));
+        b->entries = raft_mem_realloc(nullptr, n, sizeof(*b->entries));
         memcpy(b->entries, log_at(l, l->submitted_index + 1),
                n * sizeof(*b->entries));
     }
@@ -382,7 +382,7 @@ bool log_stable(struct log *l, uint64_t batch)
             l->stable_index = b->last_index;
         }
         raft_mem_free(b->entries);
-        b->entries = NULL;
+        b->entries = nullptr;
         l->batches_head = (l->batches_head + 1) % l->batches_capacity;
         l->n_batches--;
     }

@@ -174,7 +174,7 @@ void membership_release_removed(struct raft *r)
         progress_release(&r->removed[i].progress);
     }
     raft_mem_free(r->removed);
-    r->removed = NULL;
+    r->removed = nullptr;
     r->n_removed = 0;
 }
 
@@ -185,7 +185,7 @@ struct progress *membership_find_removed(const struct raft *r, raft_id id)
             return &r->removed[i].progress;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* ---- is this member removed? --------------------------------------------- */
@@ -249,7 +249,7 @@ bool raft_may_promote(const struct raft *r, raft_id id)
     const struct progress *p = replication_progress(r, id);
 
     return raft_has_committed_in_term(r) && i != CONFIG_NOT_FOUND &&
-           p != NULL && raft_members(r)->servers[i].role == RAFT_LEARNER &&
+           p != nullptr && raft_members(r)->servers[i].role == RAFT_LEARNER &&
            p->state == RAFT_PROGRESS_REPLICATE && replication_is_recent(r, p) &&
            p->match_index >= r->commit_then &&
            p->match_index >= r->term_first_index;

@@ -77,7 +77,7 @@ static bool decode_entry(struct reader *in, raft_index index,
                              .term = term,
                              .type = (enum raft_entry_type)type,
                              .size = size,
-                             .data = size > 0 ? data : NULL};
+                             .data = size > 0 ? data : nullptr};
     return true;
 }
 
@@ -93,7 +93,7 @@ static bool decode_entries(struct reader *in, struct raft_message *m)
         n > in->left / ENTRY_HEAD_BYTES) {
         return false;
     }
-    m->entries = entries = n > 0 ? raft_mem_alloc(n, sizeof(*entries)) : NULL;
+    m->entries = entries = n > 0 ? raft_mem_alloc(n, sizeof(*entries)) : nullptr;
     m->n_entries = n;
     for (size_t i = 0; i < n; i++) {
         if (!decode_entry(in, m->log_index + 1 + i, &entries[i])) {

@@ -74,7 +74,7 @@ static void load_state(struct raft *r, const struct raft_start *start)
     r->current_term = start->hard_state.term;
     r->term_stored = r->current_term;
     r->voted_for = start->hard_state.voted_for;
-    if (r->current_term < log_last_term(&r->log) && r->restore != NULL) {
+    if (r->current_term < log_last_term(&r->log) && r->restore != nullptr) {
         r->current_term = log_last_term(&r->log);
         r->voted_for = 0;
         r->hard_state_dirty = true;
@@ -126,7 +126,7 @@ struct raft *raft_new(const struct raft_options *options,
 
 void raft_free(struct raft *r)
 {
-    if (r == NULL) {
+    if (r == nullptr) {
         return;
     }
     replication_end(r);
@@ -417,7 +417,7 @@ static void gather_messages(struct raft *r, struct raft_ready *rd)
     if (r->role == RAFT_LEADER) {
         replication_send_appends(r);
     }
-    rd->messages = r->n_ready_messages > 0 ? r->ready_messages : NULL;
+    rd->messages = r->n_ready_messages > 0 ? r->ready_messages : nullptr;
     rd->n_messages = r->n_ready_messages;
 }
 
@@ -595,7 +595,7 @@ bool raft_is_too_far_ahead(const struct raft *r, raft_term term,
 static bool is_peer(const struct raft *r, raft_id id)
 {
     return config_find(raft_members(r), id) != CONFIG_NOT_FOUND ||
-           id == r->leader_id || membership_find_removed(r, id) != NULL;
+           id == r->leader_id || membership_find_removed(r, id) != nullptr;
 }
 
 static bool is_from_second_leader(const struct raft *r,
@@ -747,7 +747,7 @@ enum raft_status raft_step(struct raft *r, const struct raft_message *m)
     if (update_term(r, m)) {
         struct progress *p = replication_progress(r, m->from);
 
-        if (p != NULL && m->term == r->current_term) {
+        if (p != nullptr && m->term == r->current_term) {
             p->active_at = r->now;
             p->has_responded = true;
         }
@@ -857,7 +857,7 @@ raft_index raft_stable_index(const struct raft *r)
 const struct raft_entry *raft_entry_at(const struct raft *r, raft_index i)
 {
     if (i < log_first_index(&r->log) || i > log_last_index(&r->log)) {
-        return NULL;
+        return nullptr;
     }
     return log_at(&r->log, i);
 }

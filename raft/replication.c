@@ -46,7 +46,7 @@ void replication_configure(struct raft *r)
         raft_id id = c->servers[i].id;
 
         old = replication_progress(r, id);
-        if (old != NULL) { /* an existing or re-added member */
+        if (old != nullptr) { /* an existing or re-added member */
             fresh[i] = *old;
             *old = (struct progress){};
         } else {
@@ -97,7 +97,7 @@ void replication_end(struct raft *r)
     /* Unknown until the next leader's first heartbeat. */
     r->leader_min_match = 0;
     release_progress(r->progress, r->n_progress);
-    r->progress = NULL;
+    r->progress = nullptr;
     r->n_progress = 0;
     membership_release_removed(r);
     r->uncommitted_bytes = 0;
@@ -198,14 +198,14 @@ static bool is_better_transferee(const struct progress *p,
 
 const struct progress *replication_choose_transferee(const struct raft *r)
 {
-    const struct progress *best = NULL;
+    const struct progress *best = nullptr;
 
     for (size_t i = 0; i < r->n_progress; i++) {
         const struct progress *p = &r->progress[i];
 
         if (p->id != r->options.id && replication_is_recent(r, p) &&
             config_stays_voter(raft_members(r), p->id) &&
-            (best == NULL || is_better_transferee(p, best))) {
+            (best == nullptr || is_better_transferee(p, best))) {
             best = p;
         }
     }
@@ -280,7 +280,7 @@ void replication_stable(struct raft *r)
     struct progress *self = replication_progress(r, r->options.id);
 
     ASSERT(r->role == RAFT_LEADER);
-    if (self != NULL) {
+    if (self != nullptr) {
         self->match_index = r->log.stable_index;
         self->next_index = self->match_index + 1;
         replication_commit(r);
@@ -307,7 +307,7 @@ static void send_append(struct raft *r, struct progress *p, size_t n,
     m->commit = r->commit_index;
     m->checksum = log_checksum(&r->log, m->log_index + n);
     m->n_entries = n;
-    m->entries = n > 0 ? log_at(&r->log, p->next_index) : NULL;
+    m->entries = n > 0 ? log_at(&r->log, p->next_index) : nullptr;
     if (p->window_n == 0) {
         p->moved_at = r->now;
     }
@@ -436,7 +436,7 @@ void replication_append_response(struct raft *r, const struct raft_message *m)
 {
     struct progress *p = replication_progress(r, m->from);
 
-    if (p == NULL) {
+    if (p == nullptr) {
         return; /* this server is not the leader, or the sender is unknown */
     }
     ASSERT(r->role == RAFT_LEADER);
@@ -484,7 +484,7 @@ void replication_heartbeat_response(struct raft *r,
 {
     struct progress *p = replication_progress(r, m->from);
 
-    if (r->role != RAFT_LEADER || p == NULL) {
+    if (r->role != RAFT_LEADER || p == nullptr) {
         return;
     }
     p->cannot_campaign = m->reject;
@@ -503,7 +503,7 @@ static bool entry_is_valid(const struct raft_entry *e)
     bool ok;
 
     if (e->type < RAFT_ENTRY_COMMAND || e->type > RAFT_ENTRY_CONFIG ||
-        (e->size > 0 && e->data == NULL)) {
+        (e->size > 0 && e->data == nullptr)) {
         return false;
     }
     if (e->type != RAFT_ENTRY_CONFIG) {
@@ -523,7 +523,7 @@ bool replication_append_is_valid(const struct raft_message *m)
     raft_term term = m->log_term;
 
     if (m->log_index > UINT64_MAX - m->n_entries ||
-        (m->n_entries > 0 && m->entries == NULL)) {
+        (m->n_entries > 0 && m->entries == nullptr)) {
         return false;
     }
     for (size_t i = 0; i < m->n_entries; i++) {

@@ -50,7 +50,7 @@ void raft_snapshot_sent(struct raft *r, raft_id to, raft_index index, bool ok)
     struct progress *p = replication_progress(r, to);
 
     ASSERT(!r->ready_pending);
-    if (r->role != RAFT_LEADER || p == NULL ||
+    if (r->role != RAFT_LEADER || p == nullptr ||
         p->state != RAFT_PROGRESS_SNAPSHOT) {
         /*
          * Ignore the result: it is from an earlier term, or the snapshot is not
@@ -87,16 +87,16 @@ bool raft_wants_snapshot(const struct raft *r, raft_index index)
 
 void snapshot_release(struct raft *r)
 {
-    if (r->restore != NULL) {
+    if (r->restore != nullptr) {
         raft_configuration_release(&r->restore->configuration);
         raft_mem_free(r->restore);
-        r->restore = NULL;
+        r->restore = nullptr;
     }
 }
 
 static void copy_snapshot(struct raft *r, const struct raft_snapshot *s)
 {
-    ASSERT(r->restore == NULL);
+    ASSERT(r->restore == nullptr);
     r->restore = raft_mem_alloc(1, sizeof(*r->restore));
     *r->restore = (struct raft_snapshot){
         .index = s->index, .term = s->term, .checksum = s->checksum};
@@ -229,7 +229,7 @@ void snapshot_start(struct raft *r, const struct raft_start *start)
 {
     const struct raft_snapshot *s = start->snapshot;
 
-    if (s == NULL || s->index <= r->log.prev_index || log_holds(r, s)) {
+    if (s == nullptr || s->index <= r->log.prev_index || log_holds(r, s)) {
         return;
     }
     ASSERT(s->index <= start->last_applied);

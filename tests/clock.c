@@ -74,8 +74,8 @@ static char *read_proc(pid_t thread, const char *name, char text[BUFSIZ])
 
     snprintf(text, BUFSIZ, "/proc/%d/task/%d/%s", thread, thread, name);
     f = fopen(text, "re");
-    text[f != NULL ? fread(text, 1, BUFSIZ - 1, f) : 0] = '\0';
-    if (f != NULL) {
+    text[f != nullptr ? fread(text, 1, BUFSIZ - 1, f) : 0] = '\0';
+    if (f != nullptr) {
         fclose(f);
     }
     return text;
@@ -111,22 +111,22 @@ static bool visit(pid_t pid, int signal, struct usage *sum)
     sum->work_ms += work_ms_of(pid);
     snprintf(text, sizeof(text), "/proc/%d/task", pid);
     threads = opendir(text);
-    while (threads != NULL && (entry = readdir(threads)) != NULL) {
-        pid_t thread = (pid_t)strtol(entry->d_name, NULL, 10), child;
+    while (threads != nullptr && (entry = readdir(threads)) != nullptr) {
+        pid_t thread = (pid_t)strtol(entry->d_name, nullptr, 10), child;
 
         if (thread == 0 || thread == shared->keeper) {
             continue;
         }
         (void)tgkill(pid, thread, signal); /* it may have ended */
         at = strstr(read_proc(thread, "status", text), "ctxt_switches:");
-        sum->switches += at != NULL ? strtol(strchr(at, '\t'), NULL, 10) : 0;
+        sum->switches += at != nullptr ? strtol(strchr(at, '\t'), nullptr, 10) : 0;
         sleeps &= strstr(text, "(sleeping)") || strstr(text, "(zombie)");
         at = read_proc(thread, "children", text);
         while ((child = (pid_t)strtol(at, &at, 10)) > 0) {
             sleeps &= visit(child, signal, sum);
         }
     }
-    return threads != NULL && closedir(threads) == 0 && sleeps;
+    return threads != nullptr && closedir(threads) == 0 && sleeps;
 }
 
 static void wake_all(void)
@@ -198,18 +198,18 @@ static void on_wake(int signal)
 __attribute__((constructor)) static void start_clock(void)
 {
     const char *old = getenv("TEST_CLOCK_FD");
-    int fd = old != NULL ? (int)strtol(old, NULL, 10) : memfd_create("time", 0);
+    int fd = old != nullptr ? (int)strtol(old, nullptr, 10) : memfd_create("time", 0);
     struct sigaction wake = {.sa_handler = on_wake, .sa_flags = SA_RESTART};
     char text[16];
 
     ASSERT(access("/proc/thread-self/children", R_OK) == 0);
     ASSERT(ftruncate(fd, sizeof(*shared)) == 0);
     shared =
-        mmap(NULL, sizeof(*shared), PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+        mmap(nullptr, sizeof(*shared), PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
     sigaddset(&wake.sa_mask, WAKE_SIGNAL);
-    sigaction(WAKE_SIGNAL, &wake, NULL);
-    sigprocmask(SIG_BLOCK, &wake.sa_mask, NULL); /* only poll() unblocks it */
-    if (old == NULL) {
+    sigaction(WAKE_SIGNAL, &wake, nullptr);
+    sigprocmask(SIG_BLOCK, &wake.sa_mask, nullptr); /* only poll() unblocks it */
+    if (old == nullptr) {
         snprintf(text, sizeof(text), "%d", fd);
         setenv("TEST_CLOCK_FD", text, 1);
         shared->now_ms = 1000000000;
@@ -263,7 +263,7 @@ static bool is_due(int64_t ms)
 
 int test_clock_gettime(clockid_t id, struct timespec *out)
 {
-    if (shared == NULL || (id != CLOCK_MONOTONIC && id != CLOCK_BOOTTIME &&
+    if (shared == nullptr || (id != CLOCK_MONOTONIC && id != CLOCK_BOOTTIME &&
                            id != CLOCK_MONOTONIC_COARSE)) {
         return (int)syscall(SYS_clock_gettime, id, out);
     }
@@ -306,7 +306,7 @@ static bool expire_if_due(int fd)
 
     if (has_deadline && is_due(ms_of(t.it_interval))) {
         t = (struct itimerspec){.it_value = t.it_interval};
-        timerfd_settime(fd, TFD_TIMER_ABSTIME, &t, NULL);
+        timerfd_settime(fd, TFD_TIMER_ABSTIME, &t, nullptr);
     }
     return has_deadline;
 }
@@ -319,7 +319,7 @@ static int wait_for(struct pollfd *fds, nfds_t n_fds, int64_t ms)
     sigset_t mask;
     int n;
 
-    pthread_sigmask(SIG_BLOCK, NULL, &mask);
+    pthread_sigmask(SIG_BLOCK, nullptr, &mask);
     sigdelset(&mask, WAKE_SIGNAL);
     do {
         bool has_deadline = end_ms != NEVER;
@@ -330,7 +330,7 @@ static int wait_for(struct pollfd *fds, nfds_t n_fds, int64_t ms)
         if (has_deadline) {
             check_spin_limit(began_work_ms);
         }
-        n = ppoll(fds, n_fds, is_due(end_ms) ? &at_once : NULL, &mask);
+        n = ppoll(fds, n_fds, is_due(end_ms) ? &at_once : nullptr, &mask);
     } while (n < 0 && errno == EINTR);
     return n;
 }
@@ -354,13 +354,13 @@ int epoll_wait(int fd, struct epoll_event *events, int n_events, int ms)
     if (ms != 0) {
         (void)wait_for(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, ms);
     }
-    return epoll_pwait(fd, events, n_events, 0, NULL);
+    return epoll_pwait(fd, events, n_events, 0, nullptr);
 }
 
 int nanosleep(const struct timespec *duration, struct timespec *left)
 {
     (void)left;
-    return wait_for(NULL, 0, ms_of(*duration));
+    return wait_for(nullptr, 0, ms_of(*duration));
 }
 
 struct timed_wait {
@@ -383,7 +383,7 @@ static void *time_out(void *context)
         pthread_cond_broadcast(w->cond);
         pthread_mutex_unlock(w->mutex);
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Every condition with a timed wait uses CLOCK_MONOTONIC. */
@@ -395,11 +395,11 @@ int pthread_cond_timedwait(pthread_cond_t *cond, pthread_mutex_t *mutex,
         cond, mutex, MAX(ms, 0), {eventfd(0, EFD_CLOEXEC), POLLIN, 0}};
     pthread_t thread;
 
-    ASSERT(pthread_create(&thread, NULL, time_out, &w) == 0);
+    ASSERT(pthread_create(&thread, nullptr, time_out, &w) == 0);
     pthread_cond_wait(cond, mutex);
     pthread_mutex_unlock(mutex);
     ASSERT(eventfd_write(w.done.fd, 1) == 0);
-    pthread_join(thread, NULL);
+    pthread_join(thread, nullptr);
     close(w.done.fd);
     pthread_mutex_lock(mutex);
     return is_due(ms_of(*end)) ? ETIMEDOUT : 0;

@@ -52,7 +52,7 @@ int64_t process_waited_ns(pid_t pid)
 
     snprintf(tasks_path, sizeof(tasks_path), "/proc/%d/task", (int)pid);
     tasks = opendir(tasks_path);
-    while (tasks != NULL && (task = readdir(tasks)) != NULL) {
+    while (tasks != nullptr && (task = readdir(tasks)) != nullptr) {
         char path[sizeof(task->d_name) + 16], text[100] = "", *rest;
         int fd;
 
@@ -61,12 +61,12 @@ int64_t process_waited_ns(pid_t pid)
         if (fd >= 0) {
             if (read(fd, text, sizeof(text) - 1) > 0) {
                 (void)strtoll(text, &rest, 10); /* the time that it ran */
-                sum += strtoll(rest, NULL, 10);
+                sum += strtoll(rest, nullptr, 10);
             }
             close(fd);
         }
     }
-    if (tasks != NULL) {
+    if (tasks != nullptr) {
         closedir(tasks);
     }
     return sum;

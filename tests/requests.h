@@ -19,7 +19,7 @@
 /* The bytes of a string, which is borrowed. NULL is the empty string. */
 static inline ProtobufCBinaryData text_bytes(const char *text)
 {
-    return (ProtobufCBinaryData){text != NULL ? strlen(text) : 0,
+    return (ProtobufCBinaryData){text != nullptr ? strlen(text) : 0,
                                  (uint8_t *)text};
 }
 

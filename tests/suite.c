@@ -33,7 +33,7 @@ static long timeout_s(void)
 {
     const char *text = getenv("CK_DEFAULT_TIMEOUT");
 
-    return text != NULL ? strtol(text, NULL, 10) : 0;
+    return text != nullptr ? strtol(text, nullptr, 10) : 0;
 }
 
 /* Constructors run in no defined order, so the list is sorted by line. */
@@ -59,7 +59,7 @@ void suite_add(TTest test, struct test_options (*options)(void))
 static int row_step(int n_rows)
 {
     const char *text = getenv("ROWS_MAX");
-    int rows_max = text != NULL ? (int)strtol(text, NULL, 10) : 0;
+    int rows_max = text != nullptr ? (int)strtol(text, nullptr, 10) : 0;
 
     return rows_max > 0 ? (n_rows + rows_max - 1) / rows_max : 1;
 }
@@ -72,7 +72,7 @@ static int row_step(int n_rows)
  */
 static void give_up_after_hang(void)
 {
-    bool has_run_long = time(NULL) - started_at >= timeout_s() / 2;
+    bool has_run_long = time(nullptr) - started_at >= timeout_s() / 2;
 
     if (has_run_long && srunner_ntests_failed(runner) > 0) {
         ck_abort_msg("not run, because an earlier test has failed");
@@ -89,8 +89,8 @@ static TCase *case_of(const TTest *test, struct test_options o,
     /* This setup runs first, and this teardown last. */
     tcase_add_checked_fixture(tc, give_up_after_hang, suite_cleanup);
     if (!o.no_fixture) {
-        tcase_add_checked_fixture(tc, o.setup != NULL ? o.setup : setup,
-                                  o.teardown != NULL ? o.teardown : teardown);
+        tcase_add_checked_fixture(tc, o.setup != nullptr ? o.setup : setup,
+                                  o.teardown != nullptr ? o.teardown : teardown);
     }
     tcase_add_unchecked_fixture(tc, o.before_runs, o.after_runs);
     tcase_set_tags(tc, o.tags);
@@ -98,7 +98,7 @@ static TCase *case_of(const TTest *test, struct test_options o,
         tcase_set_timeout(tc, o.timeout_s);
     }
     for (int i = o.first; i < end; i += row_step(end - o.first)) {
-        if (o.only_if == NULL || o.only_if(i)) {
+        if (o.only_if == nullptr || o.only_if(i)) {
             _tcase_add_test(tc, test, o.signal, o.exit_status, i, i + 1);
         }
     }
@@ -110,12 +110,12 @@ static TCase *case_of(const TTest *test, struct test_options o,
 static bool is_selected(const char *name)
 {
     const char *at = getenv("TEST_NAMES");
-    bool found = at == NULL || *at == '\0';
+    bool found = at == nullptr || *at == '\0';
 
     while (!found && *(at += strspn(at, " ")) != '\0') {
         size_t size = strcspn(at, " ");
 
-        found = memmem(name, strlen(name), at, size) != NULL;
+        found = memmem(name, strlen(name), at, size) != nullptr;
         at += size;
     }
     return found;
@@ -125,11 +125,11 @@ static void create_root(void)
 {
     const char *base = getenv("TMPDIR");
 
-    if (base == NULL) { /* In memory, a test does not wait for a busy disk. */
+    if (base == nullptr) { /* In memory, a test does not wait for a busy disk. */
         base = access("/dev/shm", W_OK) == 0 ? "/dev/shm" : "/tmp";
     }
     snprintf(root, sizeof(root), "%s/pawl-test-XXXXXX", base);
-    if (mkdtemp(root) == NULL) {
+    if (mkdtemp(root) == nullptr) {
         fprintf(stderr, "cannot create %s: %s\n", root, strerror(errno));
         exit(EXIT_FAILURE);
     }
@@ -149,14 +149,14 @@ int suite_run(void (*setup)(void), void (*teardown)(void))
     }
     create_root();
     runner = srunner_create(suite);
-    started_at = time(NULL);
+    started_at = time(nullptr);
     srunner_run_all(runner, CK_ENV);
     has_failed = srunner_ntests_failed(runner) > 0;
     if (!suite_remove_tree(root)) {
         fprintf(stderr, "cannot remove %s: %s\n", root, strerror(errno));
         has_failed = true;
     }
-    if (only != NULL && srunner_ntests_run(runner) == 0) {
+    if (only != nullptr && srunner_ntests_run(runner) == 0) {
         fprintf(stderr, "CK_RUN_CASE: there is no test %s\n", only);
         has_failed = true;
     }
@@ -202,8 +202,8 @@ __attribute__((constructor)) static void set_limits(void)
 {
     const char *text = getenv("WAIT_TIMEOUT_S");
 
-    if (text != NULL) {
-        wait_timeout_ms = strtoull(text, NULL, 10) * 1000;
+    if (text != nullptr) {
+        wait_timeout_ms = strtoull(text, nullptr, 10) * 1000;
     }
     setenv("CK_DEFAULT_TIMEOUT", "1200", 0);
 }

@@ -23,7 +23,7 @@ int wire_connect(struct wire_socket s)
     from.sin_addr.s_addr = htonl(INADDR_LOOPBACK + (uint32_t)s.from);
     to.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
     to.sin_port = htons((uint16_t)s.port);
-    if (s.address != NULL) {
+    if (s.address != nullptr) {
         struct addrinfo *found;
         int error = net_resolve(s.address, NET_NUMERIC, &found);
 

@@ -14,7 +14,7 @@ enum pawl_status pawl_election_proclaim(struct pawl *p,
     const struct pawl_put_options options = {.ignore_lease = true,
                                              .fence = &fence};
 
-    return pawl_put(p, leader->key, value, &options, NULL);
+    return pawl_put(p, leader->key, value, &options, nullptr);
 }
 
 static void *leader_convert(const void *m)
@@ -22,7 +22,7 @@ static void *leader_convert(const void *m)
     const Pawl__V1__LeaderResponse *from = m;
     struct pawl_leader_result *to = result_for(m, sizeof(*to));
 
-    if (from->kv != NULL) {
+    if (from->kv != nullptr) {
         to->kv = kv_from(to, from->kv);
     }
     return to;
@@ -44,7 +44,7 @@ enum pawl_status pawl_election_leader(struct pawl *p, struct pawl_bytes name,
     st = call_run_into(p, &r, &leader);
     if (st == PAWL_OK && leader->kv.create_revision == 0) {
         pawl_free(leader);
-        leader = NULL;
+        leader = nullptr;
         st = pawl_fail(p, PAWL_NOT_FOUND, "the election has no leader");
     }
     result_give(leader, result);

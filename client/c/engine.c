@@ -25,7 +25,7 @@ static void free_job(struct job *j)
     ASSERT(j->is_stopped);
     job_cancel_call(j);
     timer_cancel(&j->timer);
-    if (j->kind->release != NULL) {
+    if (j->kind->release != nullptr) {
         j->kind->release(j);
     }
     pthread_cond_destroy(&j->changed);
@@ -37,7 +37,7 @@ static void run_steps(struct engine *g)
 {
     struct job *j;
 
-    while ((j = TAILQ_FIRST(&g->woken)) != NULL) {
+    while ((j = TAILQ_FIRST(&g->woken)) != nullptr) {
         ASSERT(j->is_woken);
         TAILQ_REMOVE(&g->woken, j, link);
         if (j->is_stopped) {
@@ -66,9 +66,9 @@ static void on_wake(evutil_socket_t fd, short what, void *context)
 
     (void)what;
     pthread_mutex_lock(&g->mutex);
-    if (g->unresponsive != NULL) {
+    if (g->unresponsive != nullptr) {
         liveness_fail_over(g->unresponsive);
-        g->unresponsive = NULL;
+        g->unresponsive = nullptr;
     }
     run_steps(g);
     if (g->n_users == 0) {
@@ -90,15 +90,15 @@ static void *run_engine(void *context)
     if (!g->p->endpoints_agree) {
         g->has_failed = pawl_compare_endpoints(g->p) != PAWL_OK;
     }
-    event_add(wake, NULL);
-    pawl_run_events(g->p, &g->has_ended, NULL);
+    event_add(wake, nullptr);
+    pawl_run_events(g->p, &g->has_ended, nullptr);
     event_free(wake);
-    return NULL;
+    return nullptr;
 }
 
 static void engine_free(struct engine *g)
 {
-    if (g->p != NULL) {
+    if (g->p != nullptr) {
         pawl_close_clone(g->p);
     }
     if (g->wake_fd >= 0) {
@@ -121,10 +121,10 @@ static struct engine *engine_new(const struct pawl *p)
     g->n_users = 1;
     g->p = pawl_clone(p);
     g->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-    if (g->p == NULL || g->wake_fd < 0 ||
+    if (g->p == nullptr || g->wake_fd < 0 ||
         !pawl_start_thread(&g->thread, run_engine, g)) {
         engine_free(g);
-        return NULL;
+        return nullptr;
     }
     return g;
 }
@@ -133,7 +133,7 @@ void engine_release(struct engine *g)
 {
     bool is_last;
 
-    if (g == NULL) {
+    if (g == nullptr) {
         return;
     }
     pthread_mutex_lock(&g->mutex);
@@ -143,7 +143,7 @@ void engine_release(struct engine *g)
     pthread_mutex_unlock(&g->mutex);
     if (is_last) {
         wake_thread(g);
-        pthread_join(g->thread, NULL);
+        pthread_join(g->thread, nullptr);
         engine_free(g);
     }
 }
@@ -159,7 +159,7 @@ static void on_unresponsive(struct pawl *p, size_t endpoint)
 {
     struct engine *g = p->engine;
 
-    if (g != NULL) {
+    if (g != nullptr) {
         pthread_mutex_lock(&g->mutex);
         g->unresponsive = &g->p->liveness[endpoint];
         wake_thread(g);
@@ -169,24 +169,24 @@ static void on_unresponsive(struct pawl *p, size_t endpoint)
 
 void *job_open(struct pawl *p, const struct job_kind *kind)
 {
-    if (p->engine != NULL && p->engine->has_failed) {
+    if (p->engine != nullptr && p->engine->has_failed) {
         /* a new engine compares the endpoints again */
         engine_release(p->engine);
-        p->engine = NULL;
+        p->engine = nullptr;
     }
-    if (p->engine == NULL) {
+    if (p->engine == nullptr) {
         p->engine = engine_new(p);
     }
-    if (p->engine == NULL) {
+    if (p->engine == nullptr) {
         (void)pawl_fail(p, PAWL_LIMIT_EXCEEDED, RESOURCES_ERROR);
-        return NULL;
+        return nullptr;
     }
     (void)pawl_succeed(p);
     p->on_unresponsive = on_unresponsive;
     pthread_mutex_lock(&p->engine->mutex);
     p->engine->n_users++;
     p->engine->p->call_timeout_ms = p->call_timeout_ms;
-    return job_new(p->engine, NULL, kind);
+    return job_new(p->engine, nullptr, kind);
 }
 
 void job_close(struct job *j)
@@ -230,7 +230,7 @@ int job_fd(struct job *j)
     job_lock(j);
     if (j->fd < 0) {
         j->fd = timerfd_create(CLOCK_BOOTTIME, TFD_CLOEXEC);
-        if (j->fd >= 0 && !set_timer(j, NULL)) {
+        if (j->fd >= 0 && !set_timer(j, nullptr)) {
             job_close_fd(j);
         }
     }
@@ -296,9 +296,9 @@ void job_stop(void *object)
 {
     struct job *j = object;
 
-    if (j != NULL) {
+    if (j != nullptr) {
         job_close_fd(j);
-        j->owner = NULL;
+        j->owner = nullptr;
         j->is_stopped = true;
         job_wake(j);
     }
@@ -306,7 +306,7 @@ void job_stop(void *object)
 
 void job_wake(struct job *j)
 {
-    if (j == NULL || j->is_woken) {
+    if (j == nullptr || j->is_woken) {
         return;
     }
     if (TAILQ_EMPTY(&j->engine->woken)) {
@@ -366,8 +366,8 @@ void job_set_status(struct job *j, enum pawl_status st, const char *text)
     char *old = j->error; /* freed last, because text may point to it */
 
     j->status = st;
-    j->error = mem_strdup(text != NULL ? text : j->engine->p->error);
-    j->symptoms = text != NULL ? 0 : j->engine->p->symptoms;
+    j->error = mem_strdup(text != nullptr ? text : j->engine->p->error);
+    j->symptoms = text != nullptr ? 0 : j->engine->p->symptoms;
     free(old);
 }
 
@@ -406,8 +406,8 @@ static void on_call_end(void *context, struct reply *reply)
     struct job *j = context;
 
     job_lock(j);
-    ASSERT(j->call != NULL);
-    j->call = NULL;
+    ASSERT(j->call != nullptr);
+    j->call = nullptr;
     j->backoff_ms = backoff_after(reply);
     if (!j->is_stopped) {
         j->on_reply(j, reply);
@@ -419,7 +419,7 @@ static void on_call_end(void *context, struct reply *reply)
 void job_call(struct job *j, const struct request *r,
               void (*on_reply)(struct job *j, struct reply *reply))
 {
-    ASSERT(j->call == NULL);
+    ASSERT(j->call == nullptr);
     j->request = *r;
     j->request.context = j;
     j->on_reply = on_reply;
@@ -428,9 +428,9 @@ void job_call(struct job *j, const struct request *r,
 
 void job_cancel_call(struct job *j)
 {
-    if (j->call != NULL) {
+    if (j->call != nullptr) {
         call_interrupt(j->call);
     }
-    ASSERT(j->call == NULL);
+    ASSERT(j->call == nullptr);
     j->backoff_ms = 0;
 }

@@ -37,7 +37,7 @@ static enum pawl_status explain_unsupported(struct pawl *p, enum pawl_status st)
 static const char *break_reason(const struct pawl_kv *kv)
 {
     bool is_break =
-        kv != NULL &&
+        kv != nullptr &&
         slice_begins_with(slice_from(kv->value), slice_of_text(BROKEN_PREFIX));
 
     return is_break ? (const char *)kv->value.data + strlen(VALUE_PREFIX) : "";
@@ -61,7 +61,7 @@ void *history_convert(const void *m)
             .revision = c->revision,
             .time_s = c->time,
             .user = result_text(to, c->user),
-            .kv = c->deleted ? NULL : kv,
+            .kv = c->deleted ? nullptr : kv,
             .reason = c->deleted ? break_reason(kv) : "",
         };
     }

@@ -104,10 +104,10 @@ static void give_up(struct pawl_waiter *w, enum pawl_status st,
 /* Returns the waiter of a lease, or NULL. k may be NULL. */
 static struct pawl_waiter *waiter_of(const struct pawl_keepalive *k)
 {
-    struct job *j = k != NULL ? k->job.owner : NULL;
-    bool is_waiter = j != NULL && j->kind->step == step_waiter;
+    struct job *j = k != nullptr ? k->job.owner : nullptr;
+    bool is_waiter = j != nullptr && j->kind->step == step_waiter;
 
-    return is_waiter ? (struct pawl_waiter *)j : NULL;
+    return is_waiter ? (struct pawl_waiter *)j : nullptr;
 }
 
 /* A report may arrive before the response of Acquire, so it is stored until
@@ -120,10 +120,10 @@ static void store_report(struct engine *g, struct pawl_header header,
 
     HASH_FIND(hh, g->leases, &r->lease, sizeof(r->lease), k);
     w = waiter_of(k);
-    if (w == NULL) {
+    if (w == nullptr) {
         return;
     }
-    if (w->lock != NULL && w->lock->token != r->token) {
+    if (w->lock != nullptr && w->lock->token != r->token) {
         /*
          * A duplicate Acquire has put this key again, after the lock was
          * broken.
@@ -158,7 +158,7 @@ static void record_confirmation(struct engine *g)
     if (!was_old) {
         return;
     }
-    for (struct pawl_keepalive *k = g->leases; k != NULL; k = k->hh.next) {
+    for (struct pawl_keepalive *k = g->leases; k != nullptr; k = k->hh.next) {
         if (k->has_lock_key) {
             keepalive_update(k);
         }
@@ -180,7 +180,7 @@ static bool take_reports(void *context, const ProtobufCMessage *message)
         /*
          * Each waiter now checks whether its key is missing from the listing.
          */
-        for (struct pawl_keepalive *k = g->leases; k != NULL; k = k->hh.next) {
+        for (struct pawl_keepalive *k = g->leases; k != nullptr; k = k->hh.next) {
             job_wake(k->job.owner);
         }
     }
@@ -193,7 +193,7 @@ static bool take_reports(void *context, const ProtobufCMessage *message)
 
 static bool waits_for_report(const struct pawl_waiter *w)
 {
-    return w->state == WAITING && w->lock != NULL && !w->is_granted;
+    return w->state == WAITING && w->lock != nullptr && !w->is_granted;
 }
 
 /*
@@ -203,18 +203,18 @@ static bool waits_for_report(const struct pawl_waiter *w)
 static void on_subscription_end(struct job *j, struct reply *reply)
 {
     ((struct subscription *)j)->listed_revision = 0;
-    for (struct pawl_keepalive *k = j->engine->leases; k != NULL;
+    for (struct pawl_keepalive *k = j->engine->leases; k != nullptr;
          k = k->hh.next) {
         struct pawl_waiter *w = waiter_of(k);
 
-        if (w == NULL) {
+        if (w == nullptr) {
             continue;
         }
         w->n_reports = 0;
         if (reply->status == PAWL_CLUSTER_ID_MISMATCH) {
-            keepalive_end(k, reply->status, NULL);
+            keepalive_end(k, reply->status, nullptr);
         } else if (!reply->is_transient && waits_for_report(w)) {
-            give_up(w, reply->status, NULL);
+            give_up(w, reply->status, nullptr);
         }
     }
 }
@@ -223,7 +223,7 @@ static void step_subscription(struct job *j)
 {
     struct subscription *s = (struct subscription *)j;
 
-    if (j->call == NULL && j->engine->leases != NULL) {
+    if (j->call == nullptr && j->engine->leases != nullptr) {
         pawl__v1__subscribe_request__init(&s->message);
         s->message.block = j->engine->last_lease >> LEASE_COUNTER_BITS;
         job_call(j,
@@ -238,10 +238,10 @@ static void step_subscription(struct job *j)
 static void subscribe(struct engine *g)
 {
     static const struct job_kind kind = {sizeof(struct subscription),
-                                         step_subscription, NULL};
+                                         step_subscription, nullptr};
 
-    if (g->subscription == NULL) {
-        g->subscription = job_new(g, NULL, &kind);
+    if (g->subscription == nullptr) {
+        g->subscription = job_new(g, nullptr, &kind);
     }
     job_wake(g->subscription);
 }
@@ -265,7 +265,7 @@ static void lose_key(struct pawl_waiter *w, const char *reason)
 static void on_last_change(struct job *j, struct reply *reply)
 {
     const struct pawl_history_result *r = reply->result;
-    bool has_change = r != NULL && r->n_changes > 0;
+    bool has_change = r != nullptr && r->n_changes > 0;
 
     lose_key((struct pawl_waiter *)j, has_change ? r->changes[0].reason : "");
 }
@@ -295,7 +295,7 @@ static const struct report *newest_report(const struct pawl_waiter *w)
             return &w->reports[i - 1];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Finds out from the reports whether the key was granted or deleted. */
@@ -305,8 +305,8 @@ static void check_key(struct pawl_waiter *w)
         (struct subscription *)w->job.engine->subscription;
     const struct report *r = newest_report(w);
 
-    ASSERT(s != NULL); /* on_acquired() has started it */
-    if (r == NULL) {
+    ASSERT(s != nullptr); /* on_acquired() has started it */
+    if (r == nullptr) {
         /*
          * A token is the revision that created the key. So the listing would
          * have included this key if it still existed.
@@ -328,14 +328,14 @@ static void forget_lease(struct job *j)
 {
     struct pawl_waiter *w = (struct pawl_waiter *)j;
 
-    ASSERT(j->call == NULL);
+    ASSERT(j->call == nullptr);
     job_stop(w->hold.keepalive);
     pawl_free(w->lock);
     free(w->reports);
-    w->hold.keepalive = NULL;
-    w->lock = NULL;
+    w->hold.keepalive = nullptr;
+    w->lock = nullptr;
     w->first_token = 0;
-    w->reports = NULL;
+    w->reports = nullptr;
     w->n_reports = 0;
     w->may_exist = false;
     w->is_granted = false;
@@ -405,7 +405,7 @@ static void take_key(struct pawl_waiter *w, const Pawl__V1__AcquireResponse *r)
 {
     struct pawl_keepalive *k = w->hold.keepalive;
 
-    ASSERT(w->lock == NULL);
+    ASSERT(w->lock == nullptr);
     w->lock = lock_result(r);
     w->first_token = r->token;
     w->is_granted = r->acquired;
@@ -419,8 +419,8 @@ static void on_acquired(struct job *j, struct reply *reply)
 {
     struct pawl_waiter *w = (struct pawl_waiter *)j;
     const Pawl__V1__AcquireResponse *r = reply->result; /* NULL: a failure */
-    bool has_key = r != NULL && r->token != 0;
-    bool is_failed_try = r != NULL && !r->acquired && w->acquire.try_only;
+    bool has_key = r != nullptr && r->token != 0;
+    bool is_failed_try = r != nullptr && !r->acquired && w->acquire.try_only;
 
     if (has_key || reply->maybe_applied) {
         w->may_exist = true;
@@ -428,19 +428,19 @@ static void on_acquired(struct job *j, struct reply *reply)
     if (w->state != WAITING) {
         return;
     }
-    if (r != NULL && w->first_token != 0 && r->token != w->first_token) {
+    if (r != nullptr && w->first_token != 0 && r->token != w->first_token) {
         /* A copy of this process may own the lease and its new key. */
         w->hold.keepalive->is_disowned = true;
         lose_key(w, "");
     } else if (is_failed_try) {
         give_up(w, lock_not_acquired(j->engine->p, w->acquire.campaign, r),
-                NULL);
-    } else if (r != NULL) {
+                nullptr);
+    } else if (r != nullptr) {
         take_key(w, r);
     } else if (reply->status == PAWL_LOST || reply->cause == CAUSE_NO_LEASE) {
-        keepalive_end(w->hold.keepalive, PAWL_LOST, NULL);
+        keepalive_end(w->hold.keepalive, PAWL_LOST, nullptr);
     } else if (!keeps_waiting(w, reply->status, reply->is_transient)) {
-        give_up(w, reply->status, NULL);
+        give_up(w, reply->status, nullptr);
     }
 }
 
@@ -511,7 +511,7 @@ static void wait_for_grant(struct pawl_waiter *w, struct pawl_keepalive *k)
     } else if (needs_confirmation(k)) {
         /* While no reports arrive, only another Acquire can show a grant. */
         pawl_free(w->lock);
-        w->lock = NULL;
+        w->lock = nullptr;
         job_wake(&w->job);
     } else {
         if (w->is_granted && k->due_ms <= clock_boot_ms()) {
@@ -533,15 +533,15 @@ static void continue_waiting(struct pawl_waiter *w)
 
     if (w->is_ending) {
         give_up(w, PAWL_TIMEOUT, "interrupted");
-    } else if (k == NULL) {
+    } else if (k == nullptr) {
         w->hold.keepalive =
             keepalive_grant(&w->job, w->ttl_s, w->delay_s,
                             request_timeout_ms(w), retries_rejections);
-    } else if (w->job.call != NULL || k->state == LEASE_GRANTING) {
+    } else if (w->job.call != nullptr || k->state == LEASE_GRANTING) {
         return; /* the reply wakes the waiter */
     } else if (k->state != LEASE_RENEWING) {
         replace_lease(w, k);
-    } else if (w->lock == NULL) {
+    } else if (w->lock == nullptr) {
         send_acquire(w, k);
     } else {
         wait_for_grant(w, k);
@@ -555,7 +555,7 @@ static void on_released(struct job *j, struct reply *reply)
     struct pawl_waiter *w = (struct pawl_waiter *)j;
 
     ASSERT(w->state == RELEASING);
-    job_set_status(j, reply->status, NULL);
+    job_set_status(j, reply->status, nullptr);
     w->state = reply->status == PAWL_OK ? LEAVING : OVER;
 }
 
@@ -566,7 +566,7 @@ static void end_lost_hold(struct pawl_waiter *w)
     pawl_keepalive_error(w->hold.keepalive, why, sizeof(why));
     give_up(
         w, pawl_fail(w->job.engine->p, PAWL_LOST, "the lock was lost: %s", why),
-        NULL);
+        nullptr);
     w->may_exist = false; /* a failed revoke must not hide the loss */
     if (w->delay_s > 0) {
         w->state = OVER; /* a revoke would skip the lock-delay */
@@ -581,7 +581,7 @@ static void end_lost_hold(struct pawl_waiter *w)
 static void end_hold(struct pawl_waiter *w)
 {
     ASSERT(w->state == HOLDING);
-    ASSERT(w->lock != NULL);
+    ASSERT(w->lock != nullptr);
     job_cancel_call(&w->job);
     if (pawl_keepalive_status(w->hold.keepalive) == PAWL_LOST) {
         end_lost_hold(w);
@@ -610,7 +610,7 @@ static void report_lease_left(struct pawl_waiter *w)
                   j->status == PAWL_OK ? "the lock was released" : j->error,
                   w->hold.keepalive->job.error);
 
-    job_set_status(j, st, NULL);
+    job_set_status(j, st, nullptr);
 }
 
 static void leave(struct pawl_waiter *w)
@@ -623,11 +623,11 @@ static void leave(struct pawl_waiter *w)
     bool has_revoke_failed;
 
     job_cancel_call(j);
-    if (k != NULL && !keepalive_revoke(k, timeout_ms)) {
+    if (k != nullptr && !keepalive_revoke(k, timeout_ms)) {
         return; /* the lease wakes the waiter when the revoke has ended */
     }
     w->state = OVER;
-    has_revoke_failed = k != NULL && k->job.status != PAWL_OK;
+    has_revoke_failed = k != nullptr && k->job.status != PAWL_OK;
     if (has_revoke_failed && w->may_exist &&
         j->status != PAWL_CLUSTER_ID_MISMATCH) {
         report_lease_left(w);
@@ -638,9 +638,9 @@ static void step_waiter(struct job *j)
 {
     struct pawl_waiter *w = (struct pawl_waiter *)j;
     bool has_live_key =
-        w->lock != NULL && w->hold.keepalive->state == LEASE_RENEWING;
+        w->lock != nullptr && w->hold.keepalive->state == LEASE_RENEWING;
 
-    if (has_live_key && j->call == NULL) {
+    if (has_live_key && j->call == nullptr) {
         check_key(w);
     }
     if (w->state == WAITING) {
@@ -674,8 +674,8 @@ static const char *check_options(const struct pawl_lock_options *o,
         return "owner cannot be set for a campaign, whose key stores the "
                "candidate's value";
     }
-    return o->cancel_fd != NULL ? "cancel_fd cannot be used with a waiter"
-                                : NULL;
+    return o->cancel_fd != nullptr ? "cancel_fd cannot be used with a waiter"
+                                : nullptr;
 }
 
 /* Starts a waiter. value is NULL unless it campaigns in an election. */
@@ -690,22 +690,22 @@ static enum pawl_status start(struct pawl *p, struct pawl_bytes name,
     struct pawl_waiter *w;
     const char *error;
 
-    *waiter = NULL;
+    *waiter = nullptr;
     options_copy(&o, sizeof(o), options);
-    error = check_options(&o, value != NULL);
-    if (error != NULL) {
+    error = check_options(&o, value != nullptr);
+    if (error != nullptr) {
         return pawl_fail(p, PAWL_INVALID, "%s", error);
     }
     w = job_open(p, &kind);
-    if (w == NULL) {
+    if (w == nullptr) {
         return PAWL_LIMIT_EXCEEDED;
     }
     *waiter = w;
     pawl__v1__acquire_request__init(&w->acquire);
     w->acquire.name = bytes_to(result_bytes(w, bytes_to(name)));
     w->acquire.value =
-        bytes_to(result_bytes(w, bytes_to(value != NULL ? *value : o.owner)));
-    w->acquire.campaign = value != NULL;
+        bytes_to(result_bytes(w, bytes_to(value != nullptr ? *value : o.owner)));
+    w->acquire.campaign = value != nullptr;
     w->acquire.shared = o.shared;
     w->acquire.permits = o.permits;
     w->acquire.try_only = o.try_only;
@@ -722,7 +722,7 @@ enum pawl_status pawl_lock_hold_start(struct pawl *p, struct pawl_bytes name,
                                       const struct pawl_lock_options *options,
                                       struct pawl_waiter **waiter)
 {
-    return start(p, name, NULL, options, waiter);
+    return start(p, name, nullptr, options, waiter);
 }
 
 enum pawl_status pawl_election_hold_start(
@@ -766,8 +766,8 @@ enum pawl_status pawl_waiter_finish(struct pawl *p, struct pawl_waiter *w,
                                     struct pawl_hold **hold)
 {
     job_lock(&w->job);
-    *hold = w->state == HOLDING ? &w->hold : NULL;
-    if (*hold == NULL) {
+    *hold = w->state == HOLDING ? &w->hold : nullptr;
+    if (*hold == nullptr) {
         return finish(p, w);
     }
     job_close_fd(&w->job);
@@ -801,12 +801,12 @@ static enum pawl_status wait_for(struct pawl *p, struct pawl_bytes name,
     enum pawl_status st;
     int cancel_fd;
 
-    *hold = NULL;
+    *hold = nullptr;
     options_copy(&o, sizeof(o), options);
-    cancel_fd = o.cancel_fd != NULL ? *o.cancel_fd : -1;
-    o.cancel_fd = NULL;
+    cancel_fd = o.cancel_fd != nullptr ? *o.cancel_fd : -1;
+    o.cancel_fd = nullptr;
     st = start(p, name, value, &o, &w);
-    if (w == NULL) {
+    if (w == nullptr) {
         return st;
     }
     if (cancel_fd >= 0) {
@@ -821,7 +821,7 @@ enum pawl_status pawl_lock_hold(struct pawl *p, struct pawl_bytes name,
                                 const struct pawl_lock_options *options,
                                 struct pawl_hold **hold)
 {
-    return wait_for(p, name, NULL, options, hold);
+    return wait_for(p, name, nullptr, options, hold);
 }
 
 enum pawl_status pawl_election_hold(struct pawl *p, struct pawl_bytes name,
@@ -836,7 +836,7 @@ enum pawl_status pawl_hold_release(struct pawl *p, struct pawl_hold *hold)
 {
     struct pawl_waiter *w;
 
-    if (hold == NULL) {
+    if (hold == nullptr) {
         return PAWL_OK;
     }
     w = CONTAINER_OF(hold, struct pawl_waiter, hold);

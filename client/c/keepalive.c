@@ -151,7 +151,7 @@ static void choose_leases(void *context)
     r->sent_ms = clock_boot_ms();
     job_lock(&r->job);
     HASH_SORT(g->leases, compare_due);
-    for (struct pawl_keepalive *k = g->leases; k != NULL; k = k->hh.next) {
+    for (struct pawl_keepalive *k = g->leases; k != nullptr; k = k->hh.next) {
         bool is_due_soon = k->due_ms <= r->sent_ms + k->ttl_ms / 6;
 
         if (!renews(r, k)) {
@@ -213,21 +213,21 @@ static void on_renewed(struct job *j, struct reply *reply)
     bool lacks_method =
         reply->status == PAWL_UNSUPPORTED && !reply->is_transient;
 
-    for (struct pawl_keepalive *k = j->engine->leases; k != NULL;
+    for (struct pawl_keepalive *k = j->engine->leases; k != nullptr;
          k = k->hh.next) {
         if (k->state != LEASE_RENEWING) {
             continue;
         }
         if (reply->status == PAWL_CLUSTER_ID_MISMATCH) {
             /* That cluster may give the lease's locks to other clients. */
-            keepalive_end(k, reply->status, NULL);
+            keepalive_end(k, reply->status, nullptr);
         } else if (!renews(r, k)) {
             continue;
         } else if (reply->status == PAWL_OK && k->is_in_renewal) {
             take_ttl(r, k, reply->result);
         } else if (reply->status != PAWL_OK && k->due_ms <= clock_boot_ms()) {
             /* The lease is still valid, but the program can read the error. */
-            job_set_status(&k->job, PAWL_OK, NULL);
+            job_set_status(&k->job, PAWL_OK, nullptr);
         }
     }
     if (lacks_method && !r->is_etcd) {
@@ -264,14 +264,14 @@ static void step_renewer(struct job *j)
     struct renewer *r = (struct renewer *)j;
     uint64_t first_due_ms = NO_DEADLINE, shortest_ttl_ms = UINT32_MAX;
 
-    for (struct pawl_keepalive *k = j->engine->leases; k != NULL;
+    for (struct pawl_keepalive *k = j->engine->leases; k != nullptr;
          k = k->hh.next) {
         if (renews(r, k)) {
             first_due_ms = MIN(first_due_ms, k->due_ms);
             shortest_ttl_ms = MIN(shortest_ttl_ms, k->ttl_ms);
         }
     }
-    if (j->call == NULL && first_due_ms <= clock_boot_ms()) {
+    if (j->call == nullptr && first_due_ms <= clock_boot_ms()) {
         struct request request = renewal_request(r, shortest_ttl_ms);
 
         job_call(j, &request, on_renewed);
@@ -295,15 +295,15 @@ static uint64_t if_future(uint64_t at_ms, uint64_t now_ms)
 static void step_lease(struct job *j)
 {
     static const struct job_kind renewer = {sizeof(struct renewer),
-                                            step_renewer, NULL};
+                                            step_renewer, nullptr};
     struct pawl_keepalive *k = (struct pawl_keepalive *)j;
     uint64_t now_ms = clock_boot_ms();
 
     if (k->state != LEASE_RENEWING) {
         return;
     }
-    if (*renewer_of(k) == NULL) {
-        *renewer_of(k) = job_new(j->engine, NULL, &renewer);
+    if (*renewer_of(k) == nullptr) {
+        *renewer_of(k) = job_new(j->engine, nullptr, &renewer);
     }
     if (now_ms >= k->due_ms) {
         keepalive_wake_renewer(k);
@@ -356,7 +356,7 @@ static int64_t next_id(struct engine *g)
 
         g->last_lease = block_start | ((counter + 1) & counter_mask);
         HASH_FIND(hh, g->leases, &g->last_lease, sizeof(int64_t), used);
-    } while (used != NULL);
+    } while (used != nullptr);
     return g->last_lease;
 }
 
@@ -368,7 +368,7 @@ static void on_granted(struct job *j, struct reply *reply)
     if (reply->status != PAWL_OK) {
         /* If an attempt has granted the lease, it expires without keys. */
         k->is_disowned = k->state == LEASE_GRANTING;
-        keepalive_end(k, reply->status, NULL);
+        keepalive_end(k, reply->status, nullptr);
         k->is_replaceable = reply->is_transient;
         if (reply->status == PAWL_EXISTS) {
             /*
@@ -422,7 +422,7 @@ static void on_revoked(struct job *j, struct reply *reply)
     if (is_gone) {
         job_set_status(j, PAWL_OK, "");
     } else {
-        job_set_status(j, reply->status, NULL);
+        job_set_status(j, reply->status, nullptr);
     }
     job_wake(j->owner);
 }
@@ -456,7 +456,7 @@ struct pawl_keepalive *pawl_keepalive_start(struct pawl *p, int64_t lease,
 {
     struct pawl_keepalive *k = job_open(p, &kind);
 
-    if (k != NULL) {
+    if (k != nullptr) {
         k->state = LEASE_RENEWING;
         k->lease = lease;
         k->is_relied_on = true;
@@ -506,7 +506,7 @@ void pawl_keepalive_error(struct pawl_keepalive *k, char *text,
 
 void pawl_keepalive_stop(struct pawl_keepalive *k)
 {
-    if (k != NULL) {
+    if (k != nullptr) {
         job_close(&k->job);
     }
 }

@@ -24,7 +24,7 @@ convert_get_response(void *result, const Etcdserverpb__RangeResponse *from)
 
 static void *get_convert(const void *m)
 {
-    return convert_get_response(NULL, m);
+    return convert_get_response(nullptr, m);
 }
 
 Etcdserverpb__RangeRequest build_get_request(const struct range *range,
@@ -90,7 +90,7 @@ enum pawl_status pawl_get(struct pawl *p, struct pawl_bytes key,
         .convert = get_convert,
     };
 
-    result_give(NULL, result);
+    result_give(nullptr, result);
     options_copy(&o, sizeof(o), options);
     if (!range_init(&range, key, o.end, o.prefix, o.from_key)) {
         return pawl_fail(p, PAWL_INVALID, RANGE_ERROR);
@@ -116,7 +116,7 @@ static bool take_piece(void *context, const ProtobufCMessage *m)
     const Etcdserverpb__RangeResponse *from =
         ((const Etcdserverpb__RangeStreamResponse *)m)->range_response;
 
-    if (from != NULL) {
+    if (from != nullptr) {
         struct pawl_get_result *piece = get_convert(&from->base);
 
         /*
@@ -180,7 +180,7 @@ enum pawl_status write_run(struct pawl *p, struct request *r,
     char token[24];
     struct reply reply;
 
-    if (fence != NULL) {
+    if (fence != nullptr) {
         snprintf(token, sizeof(token), "%" PRId64, fence->token);
         metadata[0].value = slice_from(fence->key);
         metadata[1].value = slice_from(pawl_text(token));
@@ -193,7 +193,7 @@ enum pawl_status write_run(struct pawl *p, struct request *r,
     r->sequence = r->retry == RETRY_IDEMPOTENT ? SEQUENCE_NONE : SEQUENCE_OPEN;
     reply = call_run(p, r);
     result_give(reply.result, result);
-    if (fence != NULL && reply.status == PAWL_UNSUPPORTED) {
+    if (fence != nullptr && reply.status == PAWL_UNSUPPORTED) {
         return pawl_fail(p, reply.status,
                          "nothing was written: this server does not support "
                          "fencing tokens; fenced writes require pawld");
@@ -214,7 +214,7 @@ convert_put_response(void *result, const Etcdserverpb__PutResponse *from)
 
 static void *put_convert(const void *m)
 {
-    return convert_put_response(NULL, m);
+    return convert_put_response(nullptr, m);
 }
 
 Etcdserverpb__PutRequest build_put_request(struct pawl_bytes key,
@@ -259,7 +259,7 @@ enum pawl_status pawl_put_with_ttl(struct pawl *p, struct pawl_bytes key,
     struct pawl_lease_result *grant;
     enum pawl_status st;
 
-    result_give(NULL, result);
+    result_give(nullptr, result);
     options_copy(&o, sizeof(o), options);
     if (ttl_s <= 0 || o.lease != 0 || o.ignore_lease) {
         return pawl_fail(p, PAWL_INVALID,
@@ -301,7 +301,7 @@ convert_delete_response(void *result,
 
 static void *delete_convert(const void *m)
 {
-    return convert_delete_response(NULL, m);
+    return convert_delete_response(nullptr, m);
 }
 
 Etcdserverpb__DeleteRangeRequest
@@ -331,7 +331,7 @@ enum pawl_status pawl_delete(struct pawl *p, struct pawl_bytes key,
         .convert = delete_convert,
     };
 
-    result_give(NULL, result);
+    result_give(nullptr, result);
     options_copy(&o, sizeof(o), options);
     if (range_lacks_all_keys(key, &o)) {
         return pawl_fail(p, PAWL_INVALID, ALL_KEYS_ERROR);

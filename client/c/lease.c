@@ -59,7 +59,7 @@ enum pawl_status pawl_lease_keepalive(struct pawl *p, int64_t lease,
         .convert = renew_convert,
     };
 
-    result_give(NULL, result);
+    result_give(nullptr, result);
     m.id = lease;
     st = call_run_into(p, &r, &renewed);
     if (st == PAWL_OK && renewed->ttl_s <= 0) {

@@ -136,7 +136,7 @@ static void *list_convert(const void *m)
         const Pawl__V1__LockSummary *lock = from->locks[i];
 
         locks[i].name = result_bytes(to, lock->name);
-        if (lock->holder != NULL) {
+        if (lock->holder != nullptr) {
             locks[i].holder = lock_key_from(to, lock->holder);
         }
         locks[i].holders = lock->holders;

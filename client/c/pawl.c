@@ -67,7 +67,7 @@ KEEPS_SIZE(pawl_observe_options, 88);
 
 void options_copy(void *to, size_t size, const void *from)
 {
-    if (from != NULL) {
+    if (from != nullptr) {
         memcpy(to, from, size);
     } else {
         memset(to, 0, size);
@@ -83,11 +83,11 @@ static const char *absolute(struct arena *arena, const char *file)
 {
     char *directory;
 
-    if (file == NULL || file[0] == '\0') {
-        return NULL;
+    if (file == nullptr || file[0] == '\0') {
+        return nullptr;
     }
-    directory = file[0] != '/' ? getcwd(NULL, 0) : NULL;
-    if (directory != NULL && access(directory, X_OK) == 0) {
+    directory = file[0] != '/' ? getcwd(nullptr, 0) : nullptr;
+    if (directory != nullptr && access(directory, X_OK) == 0) {
         file = arena_printf(arena, "%s/%s", directory, file);
     }
     free(directory);
@@ -106,7 +106,7 @@ static bool wants_tls(const struct pawl_options *o)
 static bool load_tls(struct pawl *p, const struct pawl_options *o, char *error)
 {
     struct arena arena;
-    char *text = NULL;
+    char *text = nullptr;
     bool needed = false;
 
     for (size_t i = 0; i < p->endpoints.n; i++) {
@@ -132,12 +132,12 @@ static bool load_tls(struct pawl *p, const struct pawl_options *o, char *error)
             .key_file = absolute(&arena, o->key_file),
         },
         &text);
-    if (p->shared->tls == NULL) {
+    if (p->shared->tls == nullptr) {
         snprintf(error, PAWL_ERROR_BYTES, "%s", text);
     }
     arena_release(&arena);
     free(text);
-    return p->shared->tls != NULL;
+    return p->shared->tls != nullptr;
 }
 
 /*
@@ -160,7 +160,7 @@ static struct event_base *base_new(void)
     for (size_t i = 0; i < n; i++) {
         close(fds[i]);
     }
-    return n == ARRAY_LENGTH(fds) ? event_base_new() : NULL;
+    return n == ARRAY_LENGTH(fds) ? event_base_new() : nullptr;
 }
 
 /*
@@ -172,9 +172,9 @@ static struct pawl *handle_new(struct endpoints endpoints)
     struct event_base *base = base_new();
     struct pawl *p;
 
-    if (base == NULL) {
+    if (base == nullptr) {
         endpoints_release(&endpoints);
-        return NULL;
+        return nullptr;
     }
     p = mem_alloc(1, sizeof(*p));
     p->base = base;
@@ -196,8 +196,8 @@ static bool is_in_domain(const char *endpoint, const char *domain)
 {
     char *host = url_host(endpoint_address(endpoint));
     size_t n = strlen(domain) - (domain[strlen(domain) - 1] == '.');
-    const char *end = strlen(host) >= n ? host + strlen(host) - n : NULL;
-    bool is_in = end != NULL && strncasecmp(end, domain, n) == 0 &&
+    const char *end = strlen(host) >= n ? host + strlen(host) - n : nullptr;
+    bool is_in = end != nullptr && strncasecmp(end, domain, n) == 0 &&
                  (end == host || end[-1] == '.');
 
     free(host);
@@ -217,10 +217,10 @@ static bool discover(const struct pawl_options *o, struct endpoints *out,
                                 .may_be_partial = true};
     bool trusts_any_ca = !text_is_set(o->ca_file) && !o->tls_skip_verify;
     char *why, *urls = srv_lookup(&q, &why);
-    bool ok = urls != NULL && endpoints_parse(urls, false, out, error);
+    bool ok = urls != nullptr && endpoints_parse(urls, false, out, error);
 
-    ASSERT(o->discovery_srv != NULL);
-    if (urls == NULL) {
+    ASSERT(o->discovery_srv != nullptr);
+    if (urls == nullptr) {
         snprintf(error, PAWL_ERROR_BYTES, "%s", why);
     }
     for (size_t i = 0; ok && trusts_any_ca && i < out->n; i++) {
@@ -244,11 +244,11 @@ static bool find_endpoints(const struct pawl_options *o, struct endpoints *out,
                            char *error)
 {
     if (!text_is_set(o->discovery_srv)) {
-        return endpoints_parse(o->endpoints != NULL ? o->endpoints
+        return endpoints_parse(o->endpoints != nullptr ? o->endpoints
                                                     : ENDPOINTS_DEFAULT,
                                wants_tls(o), out, error);
     }
-    if (o->endpoints != NULL) {
+    if (o->endpoints != nullptr) {
         snprintf(error, PAWL_ERROR_BYTES,
                  "discovery_srv cannot be used with endpoints");
         return false;
@@ -263,22 +263,22 @@ struct pawl *pawl_open(const struct pawl_options *options, char *error)
     struct endpoints endpoints;
     struct pawl *p;
 
-    if (error == NULL) {
+    if (error == nullptr) {
         error = unwanted;
     }
     error[0] = '\0';
     options_copy(&o, sizeof(o), options);
-    if (text_is_set(o.password) && o.user == NULL) {
+    if (text_is_set(o.password) && o.user == nullptr) {
         snprintf(error, PAWL_ERROR_BYTES, "a password requires a user name");
-        return NULL;
+        return nullptr;
     }
     if (!find_endpoints(&o, &endpoints, error)) {
-        return NULL;
+        return nullptr;
     }
     p = handle_new(endpoints);
-    if (p == NULL) {
+    if (p == nullptr) {
         snprintf(error, PAWL_ERROR_BYTES, RESOURCES_ERROR);
-        return NULL;
+        return nullptr;
     }
     p->current =
         o.endpoints_in_order ? 0 : (size_t)(random_u64() % endpoints.n);
@@ -288,13 +288,13 @@ struct pawl *pawl_open(const struct pawl_options *options, char *error)
     p->shared = mem_alloc(1, sizeof(*p->shared));
     p->shared->n_handles = 1;
     p->shared->listeners = listeners_new();
-    if (o.user != NULL) {
+    if (o.user != nullptr) {
         p->shared->user = mem_strdup(o.user);
-        p->shared->password = mem_strdup(o.password != NULL ? o.password : "");
+        p->shared->password = mem_strdup(o.password != nullptr ? o.password : "");
     }
     if (!load_tls(p, &o, error)) {
         pawl_close(p);
-        return NULL;
+        return nullptr;
     }
     return p;
 }
@@ -310,8 +310,8 @@ struct pawl *pawl_clone(const struct pawl *p)
         endpoints.addresses[i] = mem_strdup(p->endpoints.addresses[i]);
     }
     clone = handle_new(endpoints);
-    if (clone == NULL) {
-        return NULL;
+    if (clone == nullptr) {
+        return nullptr;
     }
     clone->shared = p->shared;
     clone->shared->n_handles++;
@@ -323,7 +323,7 @@ struct pawl *pawl_clone(const struct pawl *p)
     }
     clone->current = p->current;
     clone->endpoints_agree = p->endpoints_agree;
-    clone->token = p->token != NULL ? mem_strdup(p->token) : NULL;
+    clone->token = p->token != nullptr ? mem_strdup(p->token) : nullptr;
     known = dns_cache_format(rpc_loop_dns_cache(p->loop));
     dns_cache_parse(rpc_loop_dns_cache(clone->loop), known);
     free(known);
@@ -360,8 +360,8 @@ void pawl_close_clone(struct pawl *p)
 
 void pawl_close(struct pawl *p)
 {
-    if (p != NULL) {
-        (void)pawl_on_connection(p, NULL, NULL); /* cannot fail */
+    if (p != nullptr) {
+        (void)pawl_on_connection(p, nullptr, nullptr); /* cannot fail */
         engine_release(p->engine);
         call_close_session(p);
         pawl_close_clone(p);
@@ -395,5 +395,5 @@ size_t pawl_endpoint_count(const struct pawl *p)
 
 const char *pawl_endpoint(const struct pawl *p, size_t index)
 {
-    return index < p->endpoints.n ? p->endpoints.addresses[index] : NULL;
+    return index < p->endpoints.n ? p->endpoints.addresses[index] : nullptr;
 }

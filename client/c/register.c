@@ -76,9 +76,9 @@ static void record_key(struct pawl_registration *r, int64_t revision,
         return; /* the watch and the transactions may overtake each other */
     }
     r->revision = revision;
-    r->mod_revision = kv != NULL ? kv->mod_revision : 0;
-    r->key_lease = kv != NULL ? kv->lease : 0;
-    r->has_value = kv != NULL && slice_equal(slice_from(kv->value), wanted);
+    r->mod_revision = kv != nullptr ? kv->mod_revision : 0;
+    r->key_lease = kv != nullptr ? kv->lease : 0;
+    r->has_value = kv != nullptr && slice_equal(slice_from(kv->value), wanted);
 }
 
 /*
@@ -115,11 +115,11 @@ static void record_watch_result(struct pawl_registration *r,
     const struct pawl_event *last;
 
     if (result->n_events == 0) {
-        record_key(r, result->header.revision, NULL);
+        record_key(r, result->header.revision, nullptr);
         return;
     }
     last = &result->events[result->n_events - 1];
-    record_key(r, last->kv.mod_revision, last->deleted ? NULL : &last->kv);
+    record_key(r, last->kv.mod_revision, last->deleted ? nullptr : &last->kv);
 }
 
 static void read_watch(struct pawl_registration *r)
@@ -146,19 +146,19 @@ static void on_put_failed(struct pawl_registration *r,
         reply->cause == CAUSE_NO_LEASE || reply->cause == CAUSE_SESSION;
     bool is_result_lost = reply->status == PAWL_RESULT_LOST ||
                           reply->status == PAWL_COMPARISON_FAILED;
-    bool is_malformed = reply->result != NULL; /* a response without the read */
+    bool is_malformed = reply->result != nullptr; /* a response without the read */
 
     if (has_lease_ended) {
-        keepalive_end(r->lease, PAWL_LOST, NULL);
+        keepalive_end(r->lease, PAWL_LOST, nullptr);
     } else if (is_result_lost || (r->state == KEEPING && reply->is_transient)) {
         r->is_outdated = true; /* makes the next step try again */
     } else if (r->state == TAKING) {
-        fail(r, is_malformed ? PAWL_INTERNAL : reply->status, NULL);
+        fail(r, is_malformed ? PAWL_INTERNAL : reply->status, nullptr);
     } else if (r->state == KEEPING && !r->is_outdated) {
         r->has_value = true; /* the rejected update is not retried */
-        respond(r, reply->status, NULL);
+        respond(r, reply->status, nullptr);
         if (r->mod_revision == 0) {
-            fail(r, reply->status, NULL); /* the key cannot be put back */
+            fail(r, reply->status, nullptr); /* the key cannot be put back */
         }
     }
 }
@@ -169,8 +169,8 @@ static void on_put_failed(struct pawl_registration *r,
  */
 static const struct pawl_get_result *last_read(const struct pawl_txn_result *t)
 {
-    if (t == NULL || t->n_responses == 0) {
-        return NULL;
+    if (t == nullptr || t->n_responses == 0) {
+        return nullptr;
     }
     return t->responses[t->n_responses - 1].get;
 }
@@ -181,11 +181,11 @@ static void on_put(struct job *j, struct reply *reply)
     const struct pawl_txn_result *t = reply->result;
     const struct pawl_get_result *got = last_read(t);
 
-    if (got == NULL) {
+    if (got == nullptr) {
         on_put_failed(r, reply);
         return;
     }
-    record_key(r, t->header.revision, got->n_kvs > 0 ? got->kvs : NULL);
+    record_key(r, t->header.revision, got->n_kvs > 0 ? got->kvs : nullptr);
     if (r->state == TAKING && t->succeeded) {
         r->state = KEEPING;
         respond(r, PAWL_OK, "");
@@ -211,9 +211,9 @@ static void put_key(struct pawl_registration *r)
                 r->mod_revision);
     pawl_txn_put(r->txn, r->key, pawl_bytes_of(r->value.data, r->value.size),
                  &(struct pawl_put_options){.lease = r->lease->lease});
-    pawl_txn_get(r->txn, r->key, NULL);
+    pawl_txn_get(r->txn, r->key, nullptr);
     pawl_txn_else(r->txn);
-    pawl_txn_get(r->txn, r->key, NULL);
+    pawl_txn_get(r->txn, r->key, nullptr);
     r->message = build_txn_request(r->txn);
     r->is_outdated = false;
     job_call(&r->job,
@@ -240,11 +240,11 @@ static void grant_lease(struct pawl_registration *r)
     struct pawl_keepalive *old = r->lease;
     bool retries_rejections = r->state == KEEPING;
 
-    if (old != NULL && !may_replace(r, old)) {
+    if (old != nullptr && !may_replace(r, old)) {
         fail(r, old->job.status, old->job.error);
         return;
     }
-    r->job.backoff_ms = old != NULL ? old->job.backoff_ms : 0;
+    r->job.backoff_ms = old != nullptr ? old->job.backoff_ms : 0;
     job_stop(old);
     r->lease = keepalive_grant(&r->job, r->ttl_s, 0, 0, retries_rejections);
 }
@@ -273,11 +273,11 @@ static void step_registration(struct job *j)
 {
     struct pawl_registration *r = (struct pawl_registration *)j;
 
-    if (r->lease == NULL) {
+    if (r->lease == nullptr) {
         grant_lease(r);
     }
     read_watch(r);
-    if (is_active(r) && j->call == NULL) {
+    if (is_active(r) && j->call == nullptr) {
         keep_key(r);
     }
     if (!is_active(r)) {
@@ -334,7 +334,7 @@ enum pawl_status pawl_register(struct pawl *p, struct pawl_bytes key,
     enum pawl_status st;
 
     *registration = r;
-    if (r == NULL) {
+    if (r == nullptr) {
         return PAWL_LIMIT_EXCEEDED;
     }
     r->key = result_bytes(r, bytes_to(key));
@@ -349,7 +349,7 @@ enum pawl_status pawl_register(struct pawl *p, struct pawl_bytes key,
         (void)pawl_registration_close(p, r); /* or else the lease expires */
         (void)pawl_fail(p, st, "%s", error);
         free(error);
-        *registration = NULL;
+        *registration = nullptr;
     }
     return st;
 }
@@ -399,10 +399,10 @@ enum pawl_status pawl_registration_close(struct pawl *p,
 {
     enum pawl_status st;
 
-    if (r == NULL) {
+    if (r == nullptr) {
         return PAWL_OK;
     }
-    (void)pawl_registration_on_change(r, NULL, NULL); /* cannot fail */
+    (void)pawl_registration_on_change(r, nullptr, nullptr); /* cannot fail */
     job_lock(&r->job);
     r->state = CLOSING;
     st = await_response(p, r, WAIT_FOREVER); /* the revoke has a timeout */

@@ -36,7 +36,7 @@ struct pawl_txn *pawl_txn_new(void)
 
 void pawl_txn_free(struct pawl_txn *t)
 {
-    if (t != NULL) {
+    if (t != nullptr) {
         arena_release(&t->arena);
         free(t->compares);
         free(t->success.ops);
@@ -137,7 +137,7 @@ static bool keep_range(struct pawl_txn *t, struct range *r,
     r->key.data = keep(t, bytes_to(r->key)).data;
     r->end.data = keep(t, bytes_to(r->end)).data;
     free(r->own);
-    r->own = NULL;
+    r->own = nullptr;
     return true;
 }
 
@@ -165,7 +165,7 @@ void pawl_txn_put(struct pawl_txn *t, struct pawl_bytes key,
 
     t->writes = true;
     options_copy(&o, sizeof(o), options);
-    if (o.fence != NULL) {
+    if (o.fence != nullptr) {
         t->error = FENCE_ERROR;
         return;
     }
@@ -185,7 +185,7 @@ void pawl_txn_delete(struct pawl_txn *t, struct pawl_bytes key,
 
     t->writes = true;
     options_copy(&o, sizeof(o), options);
-    if (o.fence != NULL) {
+    if (o.fence != nullptr) {
         t->error = FENCE_ERROR;
     } else if (range_lacks_all_keys(key, &o)) {
         t->error = ALL_KEYS_ERROR;
@@ -218,10 +218,10 @@ void pawl_txn_nest(struct pawl_txn *t, const struct pawl_txn *nested)
     protobuf_c_message_pack(&m.base, packed);
     copy = etcdserverpb__txn_request__unpack(&t->arena.allocator, size, packed);
     free(packed);
-    ASSERT(copy != NULL);
+    ASSERT(copy != nullptr);
     add_op(t, ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN, copy);
     t->writes |= nested->writes;
-    t->error = t->error != NULL ? t->error : nested->error;
+    t->error = t->error != nullptr ? t->error : nested->error;
 }
 
 void pawl_txn_else(struct pawl_txn *t)
@@ -267,7 +267,7 @@ static struct pawl_txn_result *txn_result(void *result,
 
 void *txn_convert(const void *m)
 {
-    return txn_result(NULL, m);
+    return txn_result(nullptr, m);
 }
 
 enum pawl_status pawl_txn_commit(struct pawl *p, const struct pawl_txn *t,
@@ -281,8 +281,8 @@ enum pawl_status pawl_txn_commit(struct pawl *p, const struct pawl_txn *t,
         .convert = txn_convert,
     };
 
-    result_give(NULL, result);
-    if (t->error != NULL) {
+    result_give(nullptr, result);
+    if (t->error != nullptr) {
         return pawl_fail(p, PAWL_INVALID, "%s", t->error);
     }
     return write_run(p, &r, fence, "/pawl.v1.KV/Txn", result);

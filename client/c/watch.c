@@ -66,7 +66,7 @@ struct pawl_watch {
 
 static size_t kv_bytes(const struct pawl_kv *kv)
 {
-    return kv != NULL ? sizeof(*kv) + kv->key.size + kv->value.size : 0;
+    return kv != nullptr ? sizeof(*kv) + kv->key.size + kv->value.size : 0;
 }
 
 static void enqueue(struct pawl_watch *w, struct pawl_watch_result *result)
@@ -98,7 +98,7 @@ static struct pawl_watch_result *dequeue(struct pawl_watch *w)
     if (STAILQ_EMPTY(&w->batches) && w->job.status == PAWL_OK) {
         job_set_ready(&w->job, READY_NEVER);
     }
-    if (w->job.call == NULL) {
+    if (w->job.call == nullptr) {
         job_wake(&w->job); /* there may be space for a new stream now */
     }
     return result;
@@ -161,7 +161,7 @@ static void end_as_denied(struct pawl_watch *w, const char *reason)
     arena_init(&arena);
     end(w, PAWL_DENIED,
         arena_printf(&arena, "%s: %s is not allowed to watch \"%s\"", reason,
-                     user != NULL ? arena_printf(&arena, "user \"%s\"", user)
+                     user != nullptr ? arena_printf(&arena, "user \"%s\"", user)
                                   : "the client certificate's user",
                      arena_printable(&arena, slice_from(w->range.key))));
     arena_release(&arena);
@@ -253,7 +253,7 @@ static bool has_event_without_key(const Etcdserverpb__WatchResponse *m)
     for (size_t i = 0; i < m->n_events; i++) {
         const Mvccpb__KeyValue *kv = m->events[i]->kv;
 
-        if (kv == NULL || kv->key.len == 0 || kv->mod_revision == 0) {
+        if (kv == nullptr || kv->key.len == 0 || kv->mod_revision == 0) {
             return true;
         }
     }
@@ -263,7 +263,7 @@ static bool has_event_without_key(const Etcdserverpb__WatchResponse *m)
 static bool take_events(void *context, const ProtobufCMessage *message)
 {
     const Etcdserverpb__WatchResponse *m = (const void *)message;
-    int64_t revision = m->header != NULL ? m->header->revision : 0;
+    int64_t revision = m->header != nullptr ? m->header->revision : 0;
     bool is_malformed = has_event_without_key(m);
     bool ends_stream = m->canceled || is_malformed;
     struct pawl_watch *w = context;
@@ -304,8 +304,8 @@ static void on_watch_reply(struct job *j, struct reply *reply)
 
     w->is_current = false;
     w->created_revision = 0;
-    if (keys != NULL) {
-        reply->result = NULL; /* the queue owns it from now on */
+    if (keys != nullptr) {
+        reply->result = nullptr; /* the queue owns it from now on */
         w->has_begun = true;
         w->next_revision = revision_after(keys->header.revision);
         set_current(w);
@@ -314,10 +314,10 @@ static void on_watch_reply(struct job *j, struct reply *reply)
         j->backoff_ms = w->stop == STOP_CANCELLED ? CANCEL_BACKOFF_MS : 0;
         w->stop = STOP_NONE;
     } else if (reply->is_transient && w->has_begun) {
-        job_set_status(j, PAWL_OK, NULL); /* for pawl_watch_error() */
+        job_set_status(j, PAWL_OK, nullptr); /* for pawl_watch_error() */
     } else {
         end(w, reply->status == PAWL_TIMEOUT ? PAWL_UNAVAILABLE : reply->status,
-            NULL);
+            nullptr);
     }
 }
 
@@ -356,7 +356,7 @@ static void step_detector(struct job *j)
 }
 
 static const struct job_kind detector = {sizeof(struct detector), step_detector,
-                                         NULL};
+                                         nullptr};
 
 /* ---- requests ------------------------------------------------------------ */
 
@@ -443,13 +443,13 @@ static void step_watch(struct job *j)
      */
     bool waits_for_space = w->bytes > QUEUE_BYTES_MAX / 2 && !w->is_current;
 
-    if (has_stream && j->engine->detector == NULL) {
-        j->engine->detector = job_new(j->engine, NULL, &detector);
+    if (has_stream && j->engine->detector == nullptr) {
+        j->engine->detector = job_new(j->engine, nullptr, &detector);
     }
     if (has_stream && w->wanted_revision > 0) {
         ask_for_progress(w);
     }
-    if (j->call != NULL || has_ended || waits_for_space) {
+    if (j->call != nullptr || has_ended || waits_for_space) {
         return;
     }
     if (w->options.current_keys && w->next_revision == 0) {
@@ -501,7 +501,7 @@ enum pawl_status pawl_watch_start(struct pawl *p, struct pawl_bytes key,
     struct pawl_watch_options o;
     struct range range;
 
-    *watch = NULL;
+    *watch = nullptr;
     options_copy(&o, sizeof(o), options);
     if (o.revision < 0) {
         return pawl_fail(p, PAWL_INVALID, "revision must not be negative");
@@ -510,12 +510,12 @@ enum pawl_status pawl_watch_start(struct pawl *p, struct pawl_bytes key,
         return pawl_fail(p, PAWL_INVALID, RANGE_ERROR);
     }
     *watch = job_open(p, &kind);
-    if (*watch != NULL) {
+    if (*watch != nullptr) {
         watch_init(*watch, &range, &o);
         job_unlock(&(*watch)->job);
     }
     free(range.own);
-    return *watch != NULL ? PAWL_OK : PAWL_LIMIT_EXCEEDED;
+    return *watch != nullptr ? PAWL_OK : PAWL_LIMIT_EXCEEDED;
 }
 
 int pawl_watch_fd(struct pawl_watch *w)
@@ -526,14 +526,14 @@ int pawl_watch_fd(struct pawl_watch *w)
 enum pawl_status pawl_watch_next(struct pawl_watch *w, int64_t wait_ms,
                                  struct pawl_watch_result **result)
 {
-    struct pawl_watch_result *next = NULL;
+    struct pawl_watch_result *next = nullptr;
     enum pawl_status status = PAWL_TIMEOUT;
 
     job_lock(&w->job);
     if (job_await(&w->job, wait_ms)) {
         /* The results in the queue come before the end of the watch. */
-        next = STAILQ_EMPTY(&w->batches) ? NULL : dequeue(w);
-        status = next != NULL ? PAWL_OK : w->job.status;
+        next = STAILQ_EMPTY(&w->batches) ? nullptr : dequeue(w);
+        status = next != nullptr ? PAWL_OK : w->job.status;
     }
     job_unlock(&w->job);
     result_give(next, result);
@@ -579,7 +579,7 @@ void pawl_watch_error(struct pawl_watch *w, char *text, size_t text_bytes)
 
 void pawl_watch_stop(struct pawl_watch *w)
 {
-    if (w != NULL) {
+    if (w != nullptr) {
         job_close(&w->job);
     }
 }

@@ -17,7 +17,7 @@ static const char *const names[] = {
     "get",    "help",     "lease",       "lock",       "make-mirror",
     "member", "migrate",  "move-leader", "options",    "put",
     "role",   "snapshot", "txn",         "user",       "version",
-    "watch",  NULL,
+    "watch",  nullptr,
 };
 
 static const struct {
@@ -40,10 +40,10 @@ static const struct {
 /* Returns the only word of the list that begins with prefix, or else prefix. */
 static const char *expand(const char *prefix, const char *const *list)
 {
-    const char *found = NULL;
+    const char *found = nullptr;
     size_t n_found = 0;
 
-    for (; *list != NULL; list++) {
+    for (; *list != nullptr; list++) {
         if (strncmp(*list, prefix, strlen(prefix)) == 0) {
             found = *list;
             n_found++;
@@ -56,7 +56,7 @@ struct ctl_words ctl_expand_abbreviations(const char *name, const char *subname)
 {
     struct ctl_words w = {expand(name, names), subname};
 
-    if (subname == NULL) {
+    if (subname == nullptr) {
         return w;
     }
     for (size_t i = 0; i < ARRAY_LENGTH(groups); i++) {

@@ -31,8 +31,8 @@ struct line {
 
 static bool names_file(const char *arguments)
 {
-    return strstr(arguments, "FILE") != NULL ||
-           strstr(arguments, "DIR") != NULL;
+    return strstr(arguments, "FILE") != nullptr ||
+           strstr(arguments, "DIR") != nullptr;
 }
 
 /* ---- subcommands --------------------------------------------------------- */
@@ -41,14 +41,14 @@ static bool names_file(const char *arguments)
  * subcommand begins with these words. */
 static bool read_subcommand(struct line *l, const char *word)
 {
-    for (const struct ctl_subcommand *const *v = l->subcommands; *v != NULL;
+    for (const struct ctl_subcommand *const *v = l->subcommands; *v != nullptr;
          v++) {
-        if (l->name == NULL && strcmp((*v)->name, word) == 0) {
+        if (l->name == nullptr && strcmp((*v)->name, word) == 0) {
             l->name = word;
-            l->subcommand = (*v)->subname == NULL ? *v : NULL;
+            l->subcommand = (*v)->subname == nullptr ? *v : nullptr;
             return true;
         }
-        if (l->name != NULL && strcmp((*v)->name, l->name) == 0 &&
+        if (l->name != nullptr && strcmp((*v)->name, l->name) == 0 &&
             strcmp((*v)->subname, word) == 0) {
             l->subcommand = *v;
             return true;
@@ -64,7 +64,7 @@ static void offer_name(FILE *out, const struct line *l,
 {
     bool is_offered = false;
 
-    for (const struct ctl_subcommand *const *v = l->subcommands; *v != NULL;
+    for (const struct ctl_subcommand *const *v = l->subcommands; *v != nullptr;
          v++) {
         if (strcmp((*v)->name, subcommand->name) != 0) {
             continue;
@@ -73,7 +73,7 @@ static void offer_name(FILE *out, const struct line *l,
             fprintf(out, ", %s", (*v)->subname);
         } else if (*v == subcommand) {
             fprintf(out, "%s\t%s", subcommand->name,
-                    subcommand->subname != NULL ? subcommand->subname
+                    subcommand->subname != nullptr ? subcommand->subname
                                                 : subcommand->summary);
             is_offered = true;
         } else {
@@ -85,11 +85,11 @@ static void offer_name(FILE *out, const struct line *l,
 
 static void offer_subcommands(FILE *out, const struct line *l, const char *word)
 {
-    for (const struct ctl_subcommand *const *v = l->subcommands; *v != NULL;
+    for (const struct ctl_subcommand *const *v = l->subcommands; *v != nullptr;
          v++) {
-        if (l->name == NULL && text_begins_with((*v)->name, word)) {
+        if (l->name == nullptr && text_begins_with((*v)->name, word)) {
             offer_name(out, l, *v);
-        } else if (l->name != NULL && strcmp((*v)->name, l->name) == 0 &&
+        } else if (l->name != nullptr && strcmp((*v)->name, l->name) == 0 &&
                    text_begins_with((*v)->subname, word)) {
             fprintf(out, "%s\t%s\n", (*v)->subname, (*v)->summary);
         }
@@ -100,7 +100,7 @@ static void offer_subcommands(FILE *out, const struct line *l, const char *word)
 
 static const struct ctl_flag *flag_at(const struct line *l, size_t i)
 {
-    return ctl_flag_at(l->subcommand != NULL ? l->subcommand->flags : NULL, i);
+    return ctl_flag_at(l->subcommand != nullptr ? l->subcommand->flags : nullptr, i);
 }
 
 /* Looks up a word such as "-w", "--write-out" or "--write-out=json". Returns
@@ -110,7 +110,7 @@ static bool read_flag(struct line *l, const char *word)
     const struct ctl_flag *f;
     size_t size = strcspn(word, "=");
 
-    for (size_t i = 0; (f = flag_at(l, i)) != NULL; i++) {
+    for (size_t i = 0; (f = flag_at(l, i)) != nullptr; i++) {
         bool is_letter = size == 2 && word[1] == f->letter;
         bool is_name = text_begins_with(word, "--") &&
                        size == 2 + strlen(f->name) &&
@@ -118,7 +118,7 @@ static bool read_flag(struct line *l, const char *word)
 
         if (is_letter || is_name) {
             l->flag = f;
-            return f->argument != NULL;
+            return f->argument != nullptr;
         }
     }
     return false;
@@ -128,7 +128,7 @@ static void offer_flags(FILE *out, const struct line *l, const char *word)
 {
     const struct ctl_flag *f;
 
-    for (size_t i = 0; (f = flag_at(l, i)) != NULL; i++) {
+    for (size_t i = 0; (f = flag_at(l, i)) != nullptr; i++) {
         if (text_begins_with(f->name, word + strspn(word, "-"))) {
             fprintf(out, "--%s\t%s\n", f->name, f->help);
         }
@@ -140,7 +140,7 @@ static void offer_flags(FILE *out, const struct line *l, const char *word)
 static int offer_values(FILE *out, const struct ctl_flag *f, const char *word,
                         const char *value)
 {
-    for (size_t i = 0; ctl_flag_word(f, i) != NULL; i++) {
+    for (size_t i = 0; ctl_flag_word(f, i) != nullptr; i++) {
         if (text_begins_with(ctl_flag_word(f, i), value)) {
             fprintf(out, "%.*s%s\n", (int)(value - word), word,
                     ctl_flag_word(f, i));
@@ -192,12 +192,12 @@ static bool offer_keys(struct ctl *ctl, const char *word)
             const char *key = r->kvs[i].key.data;
             const char *slash = strchr(key + strlen(word), '/');
             size_t size =
-                slash != NULL ? (size_t)(slash + 1 - key) : r->kvs[i].key.size;
+                slash != nullptr ? (size_t)(slash + 1 - key) : r->kvs[i].key.size;
 
             if (strcmp(key, from) >= 0) {
                 offer_text(ctl->out, pawl_bytes_of(key, size), word);
                 from = ctl_keep(ctl, mem_printf("%.*s%s", (int)size, key,
-                                                slash != NULL ? "\xff" : "\1"));
+                                                slash != nullptr ? "\xff" : "\1"));
             }
         }
         if (!r->more) {
@@ -229,7 +229,7 @@ static bool offer_members(struct ctl *ctl, const char *word)
 {
     Etcdserverpb__MemberListResponse *r;
 
-    if (ctl_call(ctl->pawl, "Cluster/MemberList", NULL, &r) != PAWL_OK) {
+    if (ctl_call(ctl->pawl, "Cluster/MemberList", nullptr, &r) != PAWL_OK) {
         return true;
     }
     ctl_defer(ctl, pawl_free, r);
@@ -248,8 +248,8 @@ static bool connect_as_command(struct ctl *ctl, int argc, char **argv)
 
     ctl->options.command_timeout_ms = REQUEST_TIMEOUT_MS;
     return ctl_parse(ctl, true, argc, argv) == CTL_OK &&
-           (o->user == NULL || o->user[0] == '\0' || o->password != NULL ||
-            strchr(o->user, ':') != NULL) &&
+           (o->user == nullptr || o->user[0] == '\0' || o->password != nullptr ||
+            strchr(o->user, ':') != nullptr) &&
            ctl_open(ctl) == CTL_OK;
 }
 
@@ -262,7 +262,7 @@ static int offer_argument(struct ctl *ctl, size_t n, int argc, char **argv)
     size_t n_kinds;
     char **kinds = ctl_split(ctl, ctl->subcommand->arguments, " []", &n_kinds);
     const char *kind = n < n_kinds ? kinds[n] : "";
-    bool (*offer_names)(struct ctl *, const char *) = NULL;
+    bool (*offer_names)(struct ctl *, const char *) = nullptr;
 
     if (names_file(kind) ||
         strcmp(ctl->subcommand->arguments, "FILE...") == 0) {
@@ -280,7 +280,7 @@ static int offer_argument(struct ctl *ctl, size_t n, int argc, char **argv)
     /* If the list is incomplete, the word itself is added to it. Otherwise the
      * shell would extend the word to the common prefix of the listed names,
      * which the unlisted ones may not share. */
-    if (offer_names != NULL && connect_as_command(ctl, argc, argv) &&
+    if (offer_names != nullptr && connect_as_command(ctl, argc, argv) &&
         !offer_names(ctl, word)) {
         offer_text(ctl->out, pawl_text(word), word);
     }
@@ -291,19 +291,19 @@ static int offer_argument(struct ctl *ctl, size_t n, int argc, char **argv)
 
 static int offer(struct ctl *ctl, struct line *l, int argc, char **argv)
 {
-    const char *word = argv[argc] != NULL ? argv[argc] : "";
+    const char *word = argv[argc] != nullptr ? argv[argc] : "";
     const char *equals = strchr(word, '=');
 
     if (l->needs_value) {
         return offer_values(ctl->out, l->flag, word, word);
     }
-    if (word[0] == '-' && equals != NULL && read_flag(l, word)) {
+    if (word[0] == '-' && equals != nullptr && read_flag(l, word)) {
         return offer_values(ctl->out, l->flag, word, equals + 1);
     }
     ctl->subcommand = l->subcommand;
     if (word[0] == '-') {
         offer_flags(ctl->out, l, word);
-    } else if (l->subcommand == NULL) {
+    } else if (l->subcommand == nullptr) {
         offer_subcommands(ctl->out, l, word);
     } else {
         return offer_argument(ctl, l->n_arguments, argc, argv);
@@ -317,7 +317,7 @@ int ctl_complete(struct ctl *ctl,
     struct line l = {.subcommands = subcommands};
     int i = 1, result;
 
-    for (; argv[i] != NULL && argv[i + 1] != NULL; i++) {
+    for (; argv[i] != nullptr && argv[i + 1] != nullptr; i++) {
         const char *word = argv[i];
 
         if (l.needs_value) {
@@ -325,8 +325,8 @@ int ctl_complete(struct ctl *ctl,
         } else if (strcmp(word, "--") == 0) {
             return OFFER_FILES; /* a command follows */
         } else if (word[0] == '-') {
-            l.needs_value = read_flag(&l, word) && strchr(word, '=') == NULL;
-        } else if (l.subcommand != NULL) {
+            l.needs_value = read_flag(&l, word) && strchr(word, '=') == nullptr;
+        } else if (l.subcommand != nullptr) {
             l.n_arguments++;
         } else if (strcmp(word, "help") != 0 && !read_subcommand(&l, word)) {
             return OFFER_WORDS;
@@ -377,7 +377,7 @@ static int run_version(struct ctl *ctl)
 }
 
 const struct ctl_subcommand ctl_program_subcommands[] = {
-    {"version", NULL, "", "print the version of pawlctl", .is_local = true,
+    {"version", nullptr, "", "print the version of pawlctl", .is_local = true,
      .run = run_version},
     {"completion", "bash", "", "print the completion script for bash",
      "Add to ~/.bashrc: source <(pawlctl completion bash)\n", .is_local = true,

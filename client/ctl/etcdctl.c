@@ -18,7 +18,7 @@ struct convention {
     bool has_only_text; /* -w has no effect */
 };
 
-static const struct convention usual = {NULL, ERROR, false};
+static const struct convention usual = {nullptr, ERROR, false};
 static const struct convention exceptions[] = {
     {"auth disable", ERROR, true},
     {"auth enable", ERROR, true},
@@ -34,7 +34,7 @@ static const struct {
     const char *name;
     const char *flag; /* NULL: not supported */
 } variables[] = {
-    {"ETCDCTL_AUTH_JWT_TOKEN", NULL},
+    {"ETCDCTL_AUTH_JWT_TOKEN", nullptr},
     {"ETCDCTL_COMMAND_TIMEOUT", "command-timeout"},
     {"ETCDCTL_DIAL_TIMEOUT", "dial-timeout"},
     {"ETCDCTL_DISCOVERY_SRV", "discovery-srv"},
@@ -62,7 +62,7 @@ static const struct convention *convention_of(const struct ctl_subcommand *sub)
 void ctl_etcdctl_check_name(struct ctl_options *o, const char *path)
 {
     const char *slash = strrchr(path, '/');
-    const char *name = slash != NULL ? slash + 1 : path;
+    const char *name = slash != nullptr ? slash + 1 : path;
 
     o->as_etcdutl = strcmp(name, "etcdutl") == 0;
     o->as_etcdctl = o->as_etcdutl || strcmp(name, "etcdctl") == 0;
@@ -70,14 +70,14 @@ void ctl_etcdctl_check_name(struct ctl_options *o, const char *path)
 
 bool ctl_etcdutl_has(const struct ctl_subcommand *sub)
 {
-    return sub != NULL && sub->is_local &&
+    return sub != nullptr && sub->is_local &&
            (strcmp(sub->name, "snapshot") == 0 ||
             strcmp(sub->name, "version") == 0);
 }
 
 bool ctl_etcdctl_hoist_word(char **words)
 {
-    for (size_t i = 0; words[i] != NULL && strcmp(words[i], "--") != 0; i++) {
+    for (size_t i = 0; words[i] != nullptr && strcmp(words[i], "--") != 0; i++) {
         char *word = words[i];
 
         if (word[0] != '-') {
@@ -85,7 +85,7 @@ bool ctl_etcdctl_hoist_word(char **words)
             words[0] = word;
             return true;
         }
-        i += ctl_flag_needs_value(word) && words[i + 1] != NULL;
+        i += ctl_flag_needs_value(word) && words[i + 1] != nullptr;
     }
     return false;
 }
@@ -95,15 +95,15 @@ int ctl_etcdctl_read_variables(struct ctl *ctl)
     for (size_t i = 0; i < ARRAY_LENGTH(variables); i++) {
         const char *name = variables[i].name, *value = getenv(name);
 
-        if (value == NULL || value[0] == '\0' || ctl->options.as_etcdutl) {
+        if (value == nullptr || value[0] == '\0' || ctl->options.as_etcdutl) {
             continue;
         }
         if (!ctl->options.as_etcdctl) {
             ctl_say(ctl->err, "Warning: pawlctl ignores %s", name);
-        } else if (variables[i].flag == NULL) {
-            return ctl_usage(ctl, NULL, "%s is not supported", name);
+        } else if (variables[i].flag == nullptr) {
+            return ctl_usage(ctl, nullptr, "%s is not supported", name);
         } else if (!ctl_set_flag(&ctl->options, variables[i].flag, value)) {
-            return ctl_usage(ctl, NULL, "%s: invalid value '%s'", name, value);
+            return ctl_usage(ctl, nullptr, "%s: invalid value '%s'", name, value);
         }
     }
     return CTL_OK;
@@ -120,17 +120,17 @@ void ctl_etcdctl_adjust_options(struct ctl *ctl)
     if (o->format == CTL_JSON && strcmp(name, "member") != 0) {
         o->hex = false;
     }
-    if (o->password != NULL && o->password[0] == '\0') {
-        o->password = NULL;
+    if (o->password != nullptr && o->password[0] == '\0') {
+        o->password = nullptr;
     }
-    if (o->new_password != NULL && o->new_password[0] == '\0') {
-        o->new_password = NULL;
+    if (o->new_password != nullptr && o->new_password[0] == '\0') {
+        o->new_password = nullptr;
     }
-    if (o->discovery_srv != NULL && o->discovery_srv[0] == '\0') {
-        o->discovery_srv = NULL;
+    if (o->discovery_srv != nullptr && o->discovery_srv[0] == '\0') {
+        o->discovery_srv = nullptr;
     }
-    if (o->discovery_srv == NULL) {
-        o->discovery_srv_name = NULL;
+    if (o->discovery_srv == nullptr) {
+        o->discovery_srv_name = nullptr;
     }
     if (strcmp(name, "elect") == 0 && !o->listen && o->ttl_s == 0) {
         o->ttl_s = 60;
@@ -142,7 +142,7 @@ int ctl_etcdctl_exit(const struct ctl *ctl, int code)
     if (code == CTL_OK || ctl->has_run_command) {
         return code;
     }
-    if (ctl->command == NULL) { /* an unknown subcommand, or an invalid flag */
+    if (ctl->command == nullptr) { /* an unknown subcommand, or an invalid flag */
         return ERROR;
     }
     switch (code) {

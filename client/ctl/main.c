@@ -28,21 +28,21 @@ static const struct {
     const char *heading;
 } tables[] = {
     {ctl_kv_subcommands, "keys"},
-    {ctl_watch_subcommands, NULL},
-    {ctl_txn_subcommands, NULL},
+    {ctl_watch_subcommands, nullptr},
+    {ctl_txn_subcommands, nullptr},
     {ctl_doctor_subcommands, "cluster status"},
-    {ctl_top_subcommands, NULL},
-    {ctl_endpoint_subcommands, NULL},
+    {ctl_top_subcommands, nullptr},
+    {ctl_endpoint_subcommands, nullptr},
     {ctl_lock_subcommands, "locks and elections"},
-    {ctl_guard_subcommands, NULL},
+    {ctl_guard_subcommands, nullptr},
     {ctl_history_subcommands, "history and configuration"},
-    {ctl_export_subcommands, NULL},
-    {ctl_import_subcommands, NULL},
+    {ctl_export_subcommands, nullptr},
+    {ctl_import_subcommands, nullptr},
     {ctl_lease_subcommands, "leases"},
     {ctl_member_subcommands, "cluster membership"},
     {ctl_snapshot_subcommands, "backups and maintenance"},
-    {ctl_maintenance_subcommands, NULL},
-    {ctl_compare_subcommands, NULL},
+    {ctl_maintenance_subcommands, nullptr},
+    {ctl_compare_subcommands, nullptr},
     {ctl_auth_subcommands, "users and roles (RBAC)"},
     {ctl_cert_subcommands, "certificates (TLS and mTLS)"},
     {ctl_program_subcommands, "version and shell completion"},
@@ -79,13 +79,13 @@ const struct ctl_subcommand *ctl_subcommand_at(size_t n)
     ASSERT(n < SUBCOMMANDS_MAX);
     for (size_t i = 0; i < ARRAY_LENGTH(tables); i++) {
         for (const struct ctl_subcommand *sub = tables[i].subcommands;
-             sub->name != NULL; sub++) {
+             sub->name != nullptr; sub++) {
             if (n-- == 0) {
                 return sub;
             }
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* ---- help ---------------------------------------------------------------- */
@@ -105,16 +105,16 @@ static void print_help(FILE *out)
                  "servers\n\n"
                  "usage: pawlctl [FLAGS] COMMAND [FLAGS] [ARGUMENTS]\n");
     for (size_t i = 0; i < ARRAY_LENGTH(tables); i++) {
-        if (tables[i].heading != NULL) {
+        if (tables[i].heading != nullptr) {
             fprintf(out, "\n%s:\n", tables[i].heading);
         }
         for (const struct ctl_subcommand *sub = tables[i].subcommands;
-             sub->name != NULL; sub++) {
+             sub->name != nullptr; sub++) {
             print_summary(out, sub);
         }
     }
     fprintf(out, "\nglobal flags, before or after the command:\n");
-    ctl_flags_help(out, NULL);
+    ctl_flags_help(out, nullptr);
     fprintf(
         out,
         "\nexit codes:\n"
@@ -139,7 +139,7 @@ static void print_subcommand_help(FILE *out, const struct ctl_subcommand *sub)
 {
     fprintf(out, "%s\n\n", sub->summary);
     ctl_print_usage(out, sub);
-    if (sub->help != NULL) {
+    if (sub->help != nullptr) {
         fprintf(out, "\n%s", sub->help);
     }
     if (sub->flags[0] != 0) {
@@ -147,7 +147,7 @@ static void print_subcommand_help(FILE *out, const struct ctl_subcommand *sub)
         ctl_flags_help(out, sub->flags);
     }
     fprintf(out, "\nglobal flags:\n");
-    ctl_flags_help(out, NULL);
+    ctl_flags_help(out, nullptr);
 }
 
 /* ---- subcommands --------------------------------------------------------- */
@@ -157,10 +157,10 @@ const struct ctl_subcommand *ctl_find_subcommand(const char *name,
 {
     const struct ctl_subcommand *sub;
 
-    for (size_t i = 0; (sub = ctl_subcommand_at(i)) != NULL; i++) {
+    for (size_t i = 0; (sub = ctl_subcommand_at(i)) != nullptr; i++) {
         if (strcmp(sub->name, name) == 0 &&
-            (sub->subname == NULL ||
-             (subname != NULL && strcmp(sub->subname, subname) == 0))) {
+            (sub->subname == nullptr ||
+             (subname != nullptr && strcmp(sub->subname, subname) == 0))) {
             break;
         }
     }
@@ -174,10 +174,10 @@ static size_t list_words(const char *name, const char **words)
     const struct ctl_subcommand *sub;
     size_t n = 0;
 
-    for (size_t i = 0; (sub = ctl_subcommand_at(i)) != NULL; i++) {
-        if (name == NULL) {
+    for (size_t i = 0; (sub = ctl_subcommand_at(i)) != nullptr; i++) {
+        if (name == nullptr) {
             words[n++] = sub->name;
-        } else if (strcmp(sub->name, name) == 0 && sub->subname != NULL) {
+        } else if (strcmp(sub->name, name) == 0 && sub->subname != nullptr) {
             words[n++] = sub->subname;
         }
     }
@@ -189,18 +189,18 @@ static size_t list_words(const char *name, const char **words)
 static int unknown_subname(struct ctl *ctl, const char *name, const char *word,
                            const char **words, size_t n)
 {
-    bool asked = word != NULL &&
+    bool asked = word != nullptr &&
                  (strcmp(word, "--help") == 0 || strcmp(word, "-h") == 0);
     FILE *out = asked ? ctl->out : ctl->err;
-    const char *nearest = NULL;
+    const char *nearest = nullptr;
 
-    if (!asked && word == NULL) {
+    if (!asked && word == nullptr) {
         fprintf(out, "pawlctl: %s: no subcommand given\n", name);
     } else if (!asked) {
         nearest = ctl_nearest(word, words, n);
         fprintf(out, "pawlctl: %s: unknown subcommand '%s'\n", name, word);
     }
-    if (nearest != NULL) {
+    if (nearest != nullptr) {
         fprintf(out, "did you mean 'pawlctl %s %s'?\n", name, nearest);
         return CTL_USAGE;
     }
@@ -221,24 +221,24 @@ static int unknown_subcommand(struct ctl *ctl, struct ctl_words w)
     /* The second word counts only if the first one names a group. */
     ctl_subcommand_name(
         &(struct ctl_subcommand){.name = w.name,
-                                 .subname = n > 0 ? w.subname : NULL},
+                                 .subname = n > 0 ? w.subname : nullptr},
         given);
     for (size_t i = 0; i < ARRAY_LENGTH(substitutes); i++) {
         if (strcmp(substitutes[i].words, given) == 0) {
-            return ctl_usage(ctl, NULL, "unknown command '%s'; %s", given,
+            return ctl_usage(ctl, nullptr, "unknown command '%s'; %s", given,
                              substitutes[i].advice);
         }
     }
     if (n > 0) {
         return unknown_subname(ctl, w.name, w.subname, words, n);
     }
-    n = list_words(NULL, words);
+    n = list_words(nullptr, words);
     nearest = ctl_nearest(w.name, words, n);
-    if (nearest != NULL) {
-        return ctl_usage(ctl, NULL, "unknown command '%s'; did you mean '%s'?",
+    if (nearest != nullptr) {
+        return ctl_usage(ctl, nullptr, "unknown command '%s'; did you mean '%s'?",
                          w.name, nearest);
     }
-    return ctl_usage(ctl, NULL, "unknown command '%s'", w.name);
+    return ctl_usage(ctl, nullptr, "unknown command '%s'", w.name);
 }
 
 static int help_subcommand(struct ctl *ctl, char **words)
@@ -246,14 +246,14 @@ static int help_subcommand(struct ctl *ctl, char **words)
     const struct ctl_subcommand *sub;
     struct ctl_words w;
 
-    if (words[0] == NULL) {
+    if (words[0] == nullptr) {
         print_help(ctl->out);
         return CTL_OK;
     }
     w = ctl_expand_abbreviations(words[0], words[1]);
     sub = ctl_find_subcommand(w.name, w.subname);
-    if (sub == NULL) {
-        w.subname = w.subname != NULL ? w.subname : "--help";
+    if (sub == nullptr) {
+        w.subname = w.subname != nullptr ? w.subname : "--help";
         return unknown_subcommand(ctl, w);
     }
     print_subcommand_help(ctl->out, sub);
@@ -265,7 +265,7 @@ static int complete(struct ctl *ctl, char **argv)
     const struct ctl_subcommand *subcommands[SUBCOMMANDS_MAX];
     size_t n = 0;
 
-    while ((subcommands[n] = ctl_subcommand_at(n)) != NULL) {
+    while ((subcommands[n] = ctl_subcommand_at(n)) != nullptr) {
         n++;
     }
     return ctl_complete(ctl, subcommands, argv);
@@ -337,11 +337,11 @@ static int check_time(struct ctl *ctl, const struct ctl_history_point *point)
                          "UTC, as in %s",
                          ctl_time_text(text, point->time_s, true));
     }
-    if (point->time_s > time(NULL) + CLOCK_SKEW_MAX_S) {
+    if (point->time_s > time(nullptr) + CLOCK_SKEW_MAX_S) {
         return ctl_usage(ctl, ctl->subcommand,
                          "%s is in the future; the local time is %s",
                          ctl_time_text(text, point->time_s, true),
-                         ctl_time_text(now, time(NULL), true));
+                         ctl_time_text(now, time(nullptr), true));
     }
     return CTL_OK;
 }
@@ -367,11 +367,11 @@ static int run_subcommand(struct ctl *ctl, const struct ctl_subcommand *sub,
         fputs("Warning: --max-request-bytes and --max-recv-bytes are ignored\n",
               ctl->err);
     }
-    if (ctl_options_conflict(&ctl->options) != NULL) {
-        return ctl_usage(ctl, NULL, "%s", ctl_options_conflict(&ctl->options));
+    if (ctl_options_conflict(&ctl->options) != nullptr) {
+        return ctl_usage(ctl, nullptr, "%s", ctl_options_conflict(&ctl->options));
     }
     code = ctl_count_arguments(ctl);
-    if (code == CTL_OK && sub->prepare != NULL) {
+    if (code == CTL_OK && sub->prepare != nullptr) {
         code = sub->prepare(ctl);
     }
     if (code == CTL_OK &&
@@ -388,7 +388,7 @@ static int run_subcommand(struct ctl *ctl, const struct ctl_subcommand *sub,
     if (code == CTL_OK && !sub->is_local) {
         code = ctl_open(ctl);
     }
-    if (code == CTL_OK && ctl->command[0] != NULL) {
+    if (code == CTL_OK && ctl->command[0] != nullptr) {
         ctl_export_options(&ctl->options);
     }
     if (code == CTL_OK && needs_comparison(ctl)) {
@@ -401,7 +401,7 @@ static int run_subcommand(struct ctl *ctl, const struct ctl_subcommand *sub,
         code = ctl_confirm_fence(ctl);
     }
     if (code == CTL_OK) {
-        code = sub->run != NULL ? sub->run(ctl) : ctl_run_method(ctl);
+        code = sub->run != nullptr ? sub->run(ctl) : ctl_run_method(ctl);
     }
     if (code == CTL_OK && ctl->options.exit_code &&
         ctl->has_printed_difference) {
@@ -425,9 +425,9 @@ static int read_timeout_variables(struct ctl *ctl)
     for (size_t i = 0; i < ARRAY_LENGTH(variables); i++) {
         const char *name = variables[i].name, *value = getenv(name);
 
-        if (value != NULL && value[0] != '\0' &&
+        if (value != nullptr && value[0] != '\0' &&
             !ctl_set_flag(&ctl->options, variables[i].flag, value)) {
-            return ctl_usage(ctl, NULL, "%s: invalid value '%s'", name, value);
+            return ctl_usage(ctl, nullptr, "%s: invalid value '%s'", name, value);
         }
     }
     return CTL_OK;
@@ -441,15 +441,15 @@ static int dispatch(struct ctl *ctl, int argc, char **argv)
     int skip;
 
     if (argc == 2 && strcmp(argv[1], "--version") == 0) {
-        return run_subcommand(ctl, ctl_find_subcommand("version", NULL), 1,
+        return run_subcommand(ctl, ctl_find_subcommand("version", nullptr), 1,
                               argv);
     }
     if (argc >= 2 && strcmp(argv[1], "__complete") == 0) {
         return complete(ctl, argv + 1);
     }
     if (ctl->options.as_etcdctl && ctl_etcdctl_hoist_word(argv + 1) &&
-        ctl_find_subcommand(ctl_expand_abbreviations(argv[1], NULL).name,
-                            NULL) == NULL) {
+        ctl_find_subcommand(ctl_expand_abbreviations(argv[1], nullptr).name,
+                            nullptr) == nullptr) {
         (void)ctl_etcdctl_hoist_word(argv + 2); /* it is checked below */
     }
     if (ctl_etcdctl_read_variables(ctl) != CTL_OK ||
@@ -458,9 +458,9 @@ static int dispatch(struct ctl *ctl, int argc, char **argv)
         return CTL_USAGE;
     }
     words = ctl->arguments;
-    if (words[0] == NULL) {
+    if (words[0] == nullptr) {
         return ctl->options.help ? help_subcommand(ctl, words)
-                                 : ctl_usage(ctl, NULL, "no command given");
+                                 : ctl_usage(ctl, nullptr, "no command given");
     }
     w = ctl_expand_abbreviations(words[0], words[1]);
     if (strcmp(w.name, "help") == 0) {
@@ -480,10 +480,10 @@ static int dispatch(struct ctl *ctl, int argc, char **argv)
                  "defrag', 'etcdctl endpoint hashkv' or 'etcdctl snapshot "
                  "save'; pawl's files need no 'migrate'");
     }
-    if (sub == NULL) {
+    if (sub == nullptr) {
         return unknown_subcommand(ctl, w);
     }
-    skip = sub->subname != NULL;
+    skip = sub->subname != nullptr;
     return run_subcommand(ctl, sub, ctl->n - skip, words + skip);
 }
 

@@ -33,7 +33,7 @@ static void *allocator_alloc(void *data, size_t size)
 
     if (size > a->allocator_left) {
         a->was_rejected = true;
-        return NULL;
+        return nullptr;
     }
     a->allocator_left -= size;
     return take(a, size); /* not zeroed: protobuf-c writes all of it */
@@ -92,7 +92,7 @@ static struct arena_block *new_block(struct arena *a, size_t bytes)
 {
     struct arena_block *b = malloc(sizeof(*b) + bytes);
 
-    if (b == NULL) {
+    if (b == nullptr) {
         abort();
     }
     b->size = bytes;
@@ -102,7 +102,7 @@ static struct arena_block *new_block(struct arena *a, size_t bytes)
 
 static void free_block(struct arena *a, struct arena_block *b)
 {
-    if (b != NULL) {
+    if (b != nullptr) {
         budget_set_charge(a->memory, &a->bytes,
                           a->bytes - sizeof(*b) - b->size);
         free(b);
@@ -113,10 +113,10 @@ static struct arena_block *take_spare_or_new_block(struct arena *a, size_t size)
 {
     struct arena_block *b = a->spare;
 
-    if (b == NULL || b->size < size || size <= LARGE_BYTES) {
+    if (b == nullptr || b->size < size || size <= LARGE_BYTES) {
         return new_block(a, size);
     }
-    a->spare = NULL;
+    a->spare = nullptr;
     ASAN_UNPOISON_MEMORY_REGION(b->data, size);
     return b;
 }
@@ -129,7 +129,7 @@ static void *alloc_large(struct arena *a, size_t size)
 {
     struct arena_block *b = take_spare_or_new_block(a, size);
     struct arena_block **place =
-        a->blocks != NULL ? &a->blocks->older : &a->blocks;
+        a->blocks != nullptr ? &a->blocks->older : &a->blocks;
 
     b->older = *place;
     *place = b;
@@ -156,7 +156,7 @@ static void *take(struct arena *a, size_t size)
         return alloc_large(a, size);
     }
     size = (size + ALIGNMENT - 1) & ~(ALIGNMENT - 1);
-    if (a->next == NULL || (size_t)(a->end - a->next) < size) {
+    if (a->next == nullptr || (size_t)(a->end - a->next) < size) {
         if (size > LARGE_BYTES) {
             return alloc_large(a, size);
         }
@@ -198,7 +198,7 @@ char *arena_printf(struct arena *a, const char *format, ...)
     char *s;
 
     va_start(ap, format);
-    n = vsnprintf(NULL, 0, format, ap);
+    n = vsnprintf(nullptr, 0, format, ap);
     va_end(ap);
     ASSERT(n >= 0);
     s = arena_alloc(a, (size_t)n + 1);
@@ -211,16 +211,16 @@ char *arena_printf(struct arena *a, const char *format, ...)
 static bool is_better_spare(const struct arena *a, const struct arena_block *b)
 {
     return a->keeps_spare && b->size <= SPARE_BYTES_MAX &&
-           (a->spare == NULL || b->size > a->spare->size);
+           (a->spare == nullptr || b->size > a->spare->size);
 }
 
 void arena_reset(struct arena *a)
 {
-    struct arena_block *kept = NULL, *b;
+    struct arena_block *kept = nullptr, *b;
 
-    while ((b = a->blocks) != NULL) {
+    while ((b = a->blocks) != nullptr) {
         a->blocks = b->older;
-        if (!HAS_ADDRESS_SANITIZER && kept == NULL && b->size == BLOCK_BYTES) {
+        if (!HAS_ADDRESS_SANITIZER && kept == nullptr && b->size == BLOCK_BYTES) {
             kept = b;
         } else if (is_better_spare(a, b)) {
             free_block(a, a->spare);
@@ -232,9 +232,9 @@ void arena_reset(struct arena *a)
     }
     a->allocator_left = SIZE_MAX;
     a->was_rejected = false;
-    a->next = a->end = NULL;
-    if (kept != NULL) {
-        kept->older = NULL;
+    a->next = a->end = nullptr;
+    if (kept != nullptr) {
+        kept->older = nullptr;
         a->blocks = kept;
         a->next = kept->data;
         a->end = kept->data + kept->size;
@@ -247,6 +247,6 @@ void arena_release(struct arena *a)
     free(a->blocks);
     free(a->spare);
     budget_set_charge(a->memory, &a->bytes, 0);
-    a->blocks = a->spare = NULL;
-    a->next = a->end = NULL;
+    a->blocks = a->spare = nullptr;
+    a->next = a->end = nullptr;
 }

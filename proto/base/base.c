@@ -17,7 +17,7 @@ void *mem_alloc(size_t n, size_t size)
 {
     void *p = calloc(n > 0 ? n : 1, size > 0 ? size : 1);
 
-    if (p == NULL) {
+    if (p == nullptr) {
         abort();
     }
     return p;
@@ -29,7 +29,7 @@ void *mem_realloc(void *old, size_t n, size_t size)
 
     ASSERT(size > 0 && n <= SIZE_MAX / size);
     p = realloc(old, n > 0 ? n * size : 1);
-    if (p == NULL) {
+    if (p == nullptr) {
         abort();
     }
     return p;
@@ -44,7 +44,7 @@ char *mem_strdup(const char *s)
 
 char *mem_printf(const char *format, ...)
 {
-    char *s = NULL;
+    char *s = nullptr;
     va_list ap;
 
     va_start(ap, format);
@@ -57,7 +57,7 @@ char *mem_printf(const char *format, ...)
 
 void mem_free_secret(char *text)
 {
-    if (text != NULL) {
+    if (text != nullptr) {
         explicit_bzero(text, strlen(text));
     }
     free(text);
@@ -110,7 +110,7 @@ void buffer_reserve(struct buffer *b, size_t more)
     size_t capacity = b->capacity > 0 ? b->capacity : 256;
 
     ASSERT(more <= SIZE_MAX / 4 && b->size <= SIZE_MAX / 4);
-    if (b->memory != NULL && capacity < b->size + more) {
+    if (b->memory != nullptr && capacity < b->size + more) {
         capacity = b->size + more + capacity / 4;
     }
     while (capacity < b->size + more) {

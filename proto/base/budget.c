@@ -21,13 +21,13 @@ struct budget_name {
 
 struct budget *budget_open(struct budget *parent, const char *name)
 {
-    struct budget_name *found = NULL;
+    struct budget_name *found = nullptr;
     struct budget *b;
 
-    if (parent != NULL && name != NULL) {
+    if (parent != nullptr && name != nullptr) {
         HASH_FIND_STR(parent->parts, name, found);
     }
-    if (found != NULL) {
+    if (found != nullptr) {
         found->level->n_open++;
         return found->level;
     }
@@ -36,7 +36,7 @@ struct budget *budget_open(struct budget *parent, const char *name)
     b->max = SIZE_MAX / 2;
     b->is_allocated = true;
     b->n_open = 1;
-    if (parent != NULL && name != NULL) {
+    if (parent != nullptr && name != nullptr) {
         b->name = mem_alloc(1, sizeof(*b->name) + strlen(name) + 1);
         b->name->level = b;
         memcpy(b->name->text, name, strlen(name));
@@ -49,11 +49,11 @@ struct budget *budget_open_client(struct budget *whole, const char *user,
                                   const char *peer)
 {
     char *address = mem_strdup(peer), *port = strrchr(address, ':');
-    char *name = user != NULL ? mem_printf("user %s", user) : NULL;
-    struct budget *parent = name != NULL ? budget_open(whole, name) : whole;
+    char *name = user != nullptr ? mem_printf("user %s", user) : nullptr;
+    struct budget *parent = name != nullptr ? budget_open(whole, name) : whole;
     struct budget *b;
 
-    if (port != NULL) {
+    if (port != nullptr) {
         *port = '\0';
     }
     b = budget_open(parent, address);
@@ -68,12 +68,12 @@ struct budget *budget_open_client(struct budget *whole, const char *user,
 /* Free b if nothing needs it; then its parent, and so on. */
 static void free_unused(struct budget *b)
 {
-    while (b != NULL && b->is_allocated && b->n_open == 0 && b->used == 0 &&
-           b->parts == NULL) {
+    while (b != nullptr && b->is_allocated && b->n_open == 0 && b->used == 0 &&
+           b->parts == nullptr) {
         struct budget *parent = b->parent;
 
-        if (b->name != NULL) {
-            ASSERT(parent != NULL);
+        if (b->name != nullptr) {
+            ASSERT(parent != nullptr);
             HASH_DEL(parent->parts, b->name);
             free(b->name);
         }
@@ -91,7 +91,7 @@ void budget_close(struct budget *b)
 
 void budget_add(struct budget *b, size_t bytes)
 {
-    for (; b != NULL; b = b->parent) {
+    for (; b != nullptr; b = b->parent) {
         b->used += bytes;
         b->peak = b->used > b->peak ? b->used : b->peak;
     }
@@ -99,7 +99,7 @@ void budget_add(struct budget *b, size_t bytes)
 
 void budget_subtract(struct budget *b, size_t bytes)
 {
-    for (struct budget *level = b; level != NULL; level = level->parent) {
+    for (struct budget *level = b; level != nullptr; level = level->parent) {
         ASSERT(level->used >= bytes);
         level->used -= bytes;
     }
@@ -126,7 +126,7 @@ void budget_transfer(struct budget *from, struct budget *to, size_t bytes)
 
 void budget_move(struct budget *b, struct budget *parent)
 {
-    ASSERT(b->name == NULL);
+    ASSERT(b->name == nullptr);
     budget_subtract(b->parent, b->used);
     b->parent = parent;
     budget_add(parent, b->used);
@@ -139,17 +139,17 @@ void budget_move(struct budget *b, struct budget *parent)
  */
 size_t budget_available(const struct budget *b)
 {
-    size_t left = b->parent != NULL ? budget_available(b->parent) : b->max;
+    size_t left = b->parent != nullptr ? budget_available(b->parent) : b->max;
 
     if (b->used >= left) {
         return 0;
     }
-    return b->parent != NULL ? (left - b->used) / 2 : left - b->used;
+    return b->parent != nullptr ? (left - b->used) / 2 : left - b->used;
 }
 
 size_t budget_share_max(const struct budget *b)
 {
-    return b->parent != NULL ? budget_share_max(b->parent) / 2 : b->max;
+    return b->parent != nullptr ? budget_share_max(b->parent) / 2 : b->max;
 }
 
 bool budget_allows(const struct budget *b, size_t more)

@@ -44,7 +44,7 @@ void dns_cache_free(struct dns_cache *c)
 {
     struct entry *e;
 
-    while ((e = TAILQ_FIRST(&c->entries)) != NULL) {
+    while ((e = TAILQ_FIRST(&c->entries)) != nullptr) {
         drop(c, e);
     }
     free(c);
@@ -60,14 +60,14 @@ static struct entry *find(const struct dns_cache *c, const char *name)
             return e;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 const char *dns_cache_find(const struct dns_cache *c, const char *name)
 {
     const struct entry *e = find(c, name);
 
-    return e != NULL ? e->addresses : NULL;
+    return e != nullptr ? e->addresses : nullptr;
 }
 
 void dns_cache_set(struct dns_cache *c, const char *name, const char *addresses)
@@ -75,12 +75,12 @@ void dns_cache_set(struct dns_cache *c, const char *name, const char *addresses)
     struct entry *old = find(c, name);
     struct entry *e = mem_alloc(1, sizeof(*e));
 
-    c->version += old == NULL || strcmp(old->addresses, addresses) != 0;
+    c->version += old == nullptr || strcmp(old->addresses, addresses) != 0;
     e->name = mem_strdup(name);
     e->addresses = mem_strdup(addresses);
     TAILQ_INSERT_HEAD(&c->entries, e, link);
     c->n_entries++;
-    if (old != NULL) {
+    if (old != nullptr) {
         drop(c, old);
     } else if (c->n_entries > DNS_CACHE_MAX) {
         drop(c, TAILQ_LAST(&c->entries, entry_list));
@@ -109,10 +109,10 @@ void dns_cache_parse(struct dns_cache *c, const char *text)
 {
     char *copy = mem_strdup(text), *rest = copy, *line;
 
-    while ((line = strsep(&rest, "\n")) != NULL) {
+    while ((line = strsep(&rest, "\n")) != nullptr) {
         char *name = strsep(&line, " ");
 
-        if (name[0] != '\0' && line != NULL && line[0] != '\0') {
+        if (name[0] != '\0' && line != nullptr && line[0] != '\0') {
             dns_cache_set(c, name, line);
         }
     }

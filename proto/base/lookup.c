@@ -54,7 +54,7 @@ static void *run(void *context)
         abort(); /* adding 1 to an eventfd cannot fail */
     }
     release_reference(l);
-    return NULL;
+    return nullptr;
 }
 
 static void on_eventfd(evutil_socket_t fd, short what, void *context)
@@ -70,7 +70,7 @@ static void on_eventfd(evutil_socket_t fd, short what, void *context)
     ASSERT(atomic_load(&l->ready));
     error = l->error;
     result = l->result;
-    l->result = NULL;
+    l->result = nullptr;
     lookup_cancel(l);
     done(its_context, error, result);
 }
@@ -81,7 +81,7 @@ static bool start_thread(struct lookup *l)
     pthread_t thread;
 
     atomic_store(&l->references, 2);
-    if (pthread_create(&thread, NULL, run, l) != 0) {
+    if (pthread_create(&thread, nullptr, run, l) != 0) {
         atomic_store(&l->references, 1);
         return false;
     }
@@ -96,7 +96,7 @@ struct lookup *lookup_start(struct event_base *base, const char *address,
     int event_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
 
     if (event_fd < 0) {
-        return NULL;
+        return nullptr;
     }
     l = mem_alloc(1, sizeof(*l));
     l->event_fd = event_fd;
@@ -104,13 +104,13 @@ struct lookup *lookup_start(struct event_base *base, const char *address,
     l->done = done;
     l->context = context;
     l->event = event_new(base, event_fd, EV_READ, on_eventfd, l);
-    if (l->event == NULL) {
+    if (l->event == nullptr) {
         abort();
     }
-    event_add(l->event, NULL);
+    event_add(l->event, nullptr);
     if (!start_thread(l)) {
         lookup_cancel(l);
-        return NULL;
+        return nullptr;
     }
     return l;
 }
@@ -118,6 +118,6 @@ struct lookup *lookup_start(struct event_base *base, const char *address,
 void lookup_cancel(struct lookup *l)
 {
     event_free(l->event);
-    l->event = NULL;
+    l->event = nullptr;
     release_reference(l);
 }

@@ -30,7 +30,7 @@ static bool split(const char *address, char *host, size_t size,
     const char *colon = strrchr(address, ':');
     size_t n;
 
-    if (colon == NULL || colon[1] == '\0') {
+    if (colon == nullptr || colon[1] == '\0') {
         return false;
     }
     n = (size_t)(colon - address);
@@ -76,8 +76,8 @@ int net_resolve(const char *address, enum net_use use, struct addrinfo **result)
     struct addrinfo hints = {.ai_socktype = SOCK_STREAM,
                              .ai_flags = AI_NUMERICSERV};
 
-    *result = NULL;
-    if (url_socket_path(address) != NULL) {
+    *result = nullptr;
+    if (url_socket_path(address) != nullptr) {
         return resolve_path(url_socket_path(address), result);
     }
     if (!split(address, host, sizeof(host), &port)) {
@@ -94,11 +94,11 @@ int net_resolve(const char *address, enum net_use use, struct addrinfo **result)
     } else if (use == NET_NUMERIC) {
         hints.ai_flags |= AI_NUMERICHOST;
     }
-    error = getaddrinfo(host[0] != '\0' ? host : NULL, port, &hints, result);
+    error = getaddrinfo(host[0] != '\0' ? host : nullptr, port, &hints, result);
     if (error != 0 && hints.ai_family == AF_INET) {
         hints.ai_family = AF_UNSPEC;
         error =
-            getaddrinfo(host[0] != '\0' ? host : NULL, port, &hints, result);
+            getaddrinfo(host[0] != '\0' ? host : nullptr, port, &hints, result);
     }
     switch (error) {
     case 0:
@@ -108,16 +108,16 @@ int net_resolve(const char *address, enum net_use use, struct addrinfo **result)
     case EAI_SERVICE:
         return EINVAL;
     default:
-        *result = NULL;
+        *result = nullptr;
         return EADDRNOTAVAIL;
     }
 }
 
 void net_free(struct addrinfo *ai)
 {
-    if (ai != NULL && ai->ai_family == AF_UNIX) {
+    if (ai != nullptr && ai->ai_family == AF_UNIX) {
         free(ai);
-    } else if (ai != NULL) {
+    } else if (ai != nullptr) {
         freeaddrinfo(ai);
     }
 }
@@ -270,7 +270,7 @@ int net_listen(const struct addrinfo *ai, int backlog, evutil_socket_t *fd,
     error = is_wildcard(&ip)
                 ? listen_at_wildcard(port_of(&ip), backlog, fd)
                 : listen_at(ai->ai_addr, ai->ai_addrlen, backlog, fd);
-    if (error == 0 && port != NULL) {
+    if (error == 0 && port != nullptr) {
         *port = bound_port(*fd);
     }
     return error;
@@ -392,7 +392,7 @@ char *net_format_all(const struct addrinfo *ai)
 {
     char *all = format_numeric(ai);
 
-    while ((ai = ai->ai_next) != NULL) {
+    while ((ai = ai->ai_next) != nullptr) {
         char *before = all, *one = format_numeric(ai);
 
         all = mem_printf("%s %s", before, one);

@@ -87,7 +87,7 @@ static bool open_stream(struct outfile *f, const char *path)
 static int open_directory_of(const char *path, int flags, mode_t mode)
 {
     const char *slash = strrchr(path, '/');
-    char *name = slash != NULL ? mem_printf("%.*s/", (int)(slash - path), path)
+    char *name = slash != nullptr ? mem_printf("%.*s/", (int)(slash - path), path)
                                : mem_strdup(".");
     int fd = open(name, flags | O_CLOEXEC, mode);
 
@@ -146,8 +146,8 @@ bool outfile_open_public(struct outfile *f, const char *path)
     if (lstat(path, &old) != 0) {
         return errno == ENOENT && open_temporary(f, path, 0644);
     }
-    target = realpath(path, NULL);
-    ok = target != NULL && is_replaceable(target) && stat(target, &old) == 0 &&
+    target = realpath(path, nullptr);
+    ok = target != nullptr && is_replaceable(target) && stat(target, &old) == 0 &&
          open_temporary(f, target, 0644);
     free(target);
     /* The old permissions make sense only with the old owner and group. */
@@ -197,7 +197,7 @@ static bool sync_directory_of(const char *path)
 
 bool outfile_commit(struct outfile *f)
 {
-    if (f->path == NULL) {
+    if (f->path == nullptr) {
         /* EINVAL is not a failure: a pipe cannot be synced. */
         return fsync(f->fd) == 0 || errno == EINVAL;
     }

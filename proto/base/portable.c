@@ -21,7 +21,7 @@ void portable_init(void)
     /* These two services are built into glibc since version 2.34. */
     if (__nss_configure_lookup("hosts", "files dns") != 0 ||
         __nss_configure_lookup("passwd", "files") != 0 ||
-        OPENSSL_init_crypto(OPENSSL_INIT_NO_LOAD_CONFIG, NULL) != 1) {
+        OPENSSL_init_crypto(OPENSSL_INIT_NO_LOAD_CONFIG, nullptr) != 1) {
         abort(); /* out of memory */
     }
 #endif

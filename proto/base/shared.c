@@ -18,7 +18,7 @@ struct shared *shared_new(struct buffer *b)
 {
     struct shared *s = mem_alloc(1, sizeof(*s));
 
-    ASSERT(b->memory == NULL);
+    ASSERT(b->memory == nullptr);
     s->bytes = *b;
     *b = (struct buffer){};
     buffer_shrink(&s->bytes);
@@ -32,8 +32,8 @@ static void update(struct shared *s)
 {
     const struct shared_reference *first = TAILQ_FIRST(&s->references);
 
-    buffer_charge_to(&s->bytes, first != NULL ? first->memory : NULL);
-    if (first == NULL && !s->has_creator) {
+    buffer_charge_to(&s->bytes, first != nullptr ? first->memory : nullptr);
+    if (first == nullptr && !s->has_creator) {
         buffer_release(&s->bytes);
         free(s);
     }
@@ -41,7 +41,7 @@ static void update(struct shared *s)
 
 void shared_release(struct shared *s)
 {
-    if (s != NULL) {
+    if (s != nullptr) {
         s->has_creator = false;
         update(s);
     }
@@ -54,7 +54,7 @@ struct slice shared_bytes(const struct shared *s)
 
 size_t shared_bytes_needed(const struct shared *s)
 {
-    bool is_counted = s->bytes.memory != NULL;
+    bool is_counted = s->bytes.memory != nullptr;
 
     return is_counted && s->bytes.size > BUDGET_OWN_BYTES ? BUDGET_OWN_BYTES
                                                           : s->bytes.size;

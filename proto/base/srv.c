@@ -20,7 +20,7 @@
 static bool normalize_host(char *host)
 {
     for (char *c = host; *c != '\0'; c++) {
-        if (!isalnum((unsigned char)*c) && strchr("._-", *c) == NULL) {
+        if (!isalnum((unsigned char)*c) && strchr("._-", *c) == nullptr) {
             return false;
         }
         *c = (char)tolower((unsigned char)*c);
@@ -71,7 +71,7 @@ static bool add_urls(const unsigned char *response, int size,
 static char *look_up(const char *name, const char *scheme, struct buffer *urls)
 {
     unsigned char *response = mem_alloc(NS_MAXMSG, 1);
-    char *error = NULL;
+    char *error = nullptr;
     /* res_search() and h_errno are thread-safe in glibc and in musl. */
     int size = res_search(name, ns_c_in, ns_t_srv, response, NS_MAXMSG);
 
@@ -86,7 +86,7 @@ static char *look_up(const char *name, const char *scheme, struct buffer *urls)
 
 static char *record_name(const struct srv_query *q, const char *ssl)
 {
-    bool has_suffix = q->suffix != NULL && q->suffix[0] != '\0';
+    bool has_suffix = q->suffix != nullptr && q->suffix[0] != '\0';
 
     return mem_printf("_%s%s%s%s._tcp.%s", q->service, ssl,
                       has_suffix ? "-" : "", has_suffix ? q->suffix : "",
@@ -99,25 +99,25 @@ char *srv_lookup(const struct srv_query *q, char **error)
     struct buffer urls = {};
 
     *error = look_up(with_tls, "https", &urls);
-    if (!q->tls_only && (*error == NULL || q->may_be_partial)) {
+    if (!q->tls_only && (*error == nullptr || q->may_be_partial)) {
         char *second = look_up(without, "http", &urls);
 
-        if (second != NULL) {
+        if (second != nullptr) {
             free(*error);
             *error = second;
         }
     }
     if (q->may_be_partial && urls.size > 0) {
         free(*error);
-        *error = NULL;
+        *error = nullptr;
     }
-    if (*error == NULL && urls.size == 0) {
+    if (*error == nullptr && urls.size == 0) {
         *error =
             mem_printf("no SRV records found for %s%s%s", with_tls,
                        q->tls_only ? "" : " or ", q->tls_only ? "" : without);
     }
     buffer_append(&urls, "", 1);
-    if (*error != NULL) {
+    if (*error != nullptr) {
         buffer_release(&urls);
     }
     free(with_tls);

@@ -80,7 +80,7 @@ char *text_escaped(const char *text)
 
 bool text_is_set(const char *text)
 {
-    return text != NULL && text[0] != '\0';
+    return text != nullptr && text[0] != '\0';
 }
 
 bool text_begins_with(const char *text, const char *prefix)

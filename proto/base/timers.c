@@ -32,7 +32,7 @@ void timer_set(struct event_base *base, struct timer *t, uint64_t due_ms)
     struct timeval wait = {(time_t)(wait_ms / 1000),
                            (suseconds_t)(wait_ms % 1000 * 1000)};
 
-    ASSERT(t->fire != NULL);
+    ASSERT(t->fire != nullptr);
     timer_cancel(t);
     t->due_ms = due_ms;
     t->is_set = true;

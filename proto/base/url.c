@@ -55,23 +55,23 @@ char *url_address(const char *text)
     size_t size;
 
     if (!begins_with(text, "http://") && !begins_with(text, "https://")) {
-        return NULL;
+        return nullptr;
     }
     host = strstr(text, "://") + 3;
     size = strcspn(host, "/");
     if (host[size] == '/' && host[size + 1] != '\0') {
-        return NULL;
+        return nullptr;
     }
     colon = memrchr(host, ':', size);
-    if (colon == NULL || !is_host(host, (size_t)(colon - host)) ||
+    if (colon == nullptr || !is_host(host, (size_t)(colon - host)) ||
         !is_port(colon + 1, (size_t)(host + size - colon - 1))) {
-        return NULL;
+        return nullptr;
     }
     address = mem_printf("%.*s", (int)size, host);
     /* Reject "http://unix:file:1", whose address would name a Unix socket. */
-    if (url_socket_path(address) != NULL) {
+    if (url_socket_path(address) != nullptr) {
         free(address);
-        return NULL;
+        return nullptr;
     }
     return address;
 }
@@ -80,7 +80,7 @@ char *url_client_address(const char *text)
 {
     const char *path = url_socket_path(text);
 
-    if (path == NULL) {
+    if (path == nullptr) {
         return url_address(text);
     }
     /*
@@ -88,15 +88,15 @@ char *url_client_address(const char *text)
      * at the other two.
      */
     return is_host(path, strlen(path)) && strlen(path) <= URL_PATH_BYTES_MAX &&
-                   strpbrk(path, "%?#") == NULL
+                   strpbrk(path, "%?#") == nullptr
                ? mem_strdup(text)
-               : NULL;
+               : nullptr;
 }
 
 bool url_uses_tls(const char *text)
 {
     return begins_with(text, "https://") ||
-           (begins_with(text, "unixs:") && url_socket_path(text) != NULL);
+           (begins_with(text, "unixs:") && url_socket_path(text) != nullptr);
 }
 
 const char *url_socket_path(const char *text)
@@ -104,21 +104,21 @@ const char *url_socket_path(const char *text)
     const char *rest;
 
     if (!begins_with(text, "unix:") && !begins_with(text, "unixs:")) {
-        return NULL;
+        return nullptr;
     }
     rest = strchr(text, ':') + 1;
     if (begins_with(rest, "//")) {
         return rest + 2;
     }
-    return is_port(rest, strlen(rest)) ? NULL : rest;
+    return is_port(rest, strlen(rest)) ? nullptr : rest;
 }
 
 char *url_host(const char *address)
 {
     const char *path = url_socket_path(address);
-    const char *host = path != NULL ? basename(path) : address;
+    const char *host = path != nullptr ? basename(path) : address;
     const char *colon = strrchr(host, ':');
-    int size = colon != NULL ? (int)(colon - host) : (int)strlen(host);
+    int size = colon != nullptr ? (int)(colon - host) : (int)strlen(host);
 
     if (host[0] == '[' && size >= 2) {
         return mem_printf("%.*s", size - 2, host + 1);
@@ -128,7 +128,7 @@ char *url_host(const char *address)
 
 char **url_list(const char *text, size_t *n)
 {
-    char **list = NULL;
+    char **list = nullptr;
 
     *n = 0;
     while (*text != '\0') {

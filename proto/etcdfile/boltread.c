@@ -230,17 +230,17 @@ static enum bolt_status find_and_walk(struct bolt *b, const char *bucket,
                          .context = context,
                          .bytes_left = b->pages.size};
 
-    b->error = NULL;
+    b->error = nullptr;
     if (!walk_page(&buckets, b->root, 0)) {
         return BOLT_CORRUPT;
     }
-    if (search.value.data == NULL) {
+    if (search.value.data == nullptr) {
         return BOLT_NO_BUCKET;
     }
     if (walk_bucket(&pairs, search.value)) {
         return BOLT_OK;
     }
-    return b->error != NULL ? BOLT_CORRUPT : BOLT_STOPPED;
+    return b->error != nullptr ? BOLT_CORRUPT : BOLT_STOPPED;
 }
 
 enum bolt_status bolt_each(struct bolt *b, const char *bucket,

@@ -75,7 +75,7 @@ static void list_release(struct list *l)
 
 static void append(struct bolt_writer *w, const void *data, size_t size)
 {
-    if (w->out != NULL) {
+    if (w->out != nullptr) {
         buffer_append(w->out, data, size);
     }
 }
@@ -211,20 +211,20 @@ struct bolt_writer *bolt_writer_new(const char *const *buckets,
     static const struct bolt_header unknown;
     struct bolt_writer *w = mem_alloc(1, sizeof(*w));
 
-    ASSERT((header == NULL) == (out == NULL));
+    ASSERT((header == nullptr) == (out == nullptr));
     w->names = buckets;
     w->trees = mem_alloc(n_buckets, sizeof(w->trees[0]));
     w->n_trees = n_buckets;
     w->out = out;
     while (w->n_pages < BOLT_META_PAGES) {
-        write_meta(w, header != NULL ? header : &unknown);
+        write_meta(w, header != nullptr ? header : &unknown);
     }
     return w;
 }
 
 void bolt_writer_free(struct bolt_writer *w)
 {
-    if (w == NULL) {
+    if (w == nullptr) {
         return;
     }
     for (size_t i = 0; i < w->n_trees; i++) {

@@ -214,8 +214,8 @@ static bool check_hash(struct etcdfile *f, struct slice database)
 {
     uint8_t digest[EVP_MAX_MD_SIZE];
 
-    if (EVP_Digest(database.data, database.size, digest, NULL, EVP_sha256(),
-                   NULL) != 1) {
+    if (EVP_Digest(database.data, database.size, digest, nullptr, EVP_sha256(),
+                   nullptr) != 1) {
         return fail(f, "cannot verify the file: SHA-256 is not available");
     }
     f->hash =
@@ -278,7 +278,7 @@ static bool map_descriptor(struct etcdfile *f, int fd)
     if (st.st_size == 0) {
         return fail(f, "the file is empty");
     }
-    data = mmap(NULL, (size_t)st.st_size, PROT_READ, MAP_PRIVATE, fd, 0);
+    data = mmap(nullptr, (size_t)st.st_size, PROT_READ, MAP_PRIVATE, fd, 0);
     if (data == MAP_FAILED) {
         return fail(f, "cannot read the file: %s", strerror(errno));
     }
@@ -319,7 +319,7 @@ void etcdfile_close(struct etcdfile *f)
     if (f->is_mapped) {
         /* An error does not matter, because nothing was written. */
         (void)munmap((void *)f->bytes.data, f->bytes.size);
-        (void)sigaction(SIGBUS, &f->previous_action, NULL); /* cannot fail */
+        (void)sigaction(SIGBUS, &f->previous_action, nullptr); /* cannot fail */
         f->is_mapped = false;
     }
 }
@@ -390,7 +390,7 @@ static bool read_change(void *context, struct slice key, struct slice value)
     arena_reset(&walk->arena);
     c.pair = mvccpb__key_value__unpack(&walk->arena.allocator, value.size,
                                        value.data);
-    if (c.pair == NULL || c.pair->key.len == 0) {
+    if (c.pair == nullptr || c.pair->key.len == 0) {
         return false;
     }
     if (!c.deleted && !is_valid_put(&c)) {

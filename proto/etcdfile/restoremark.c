@@ -83,7 +83,7 @@ static void enter(struct walk *w, const char *path, bool creates)
     char *copy = mem_strdup(path), *rest = copy;
     const char *name = path[0] == '/' ? "/" : ".";
 
-    for (; name != NULL; name = strtok_r(rest, "/", &rest)) {
+    for (; name != nullptr; name = strtok_r(rest, "/", &rest)) {
         if (creates) {
             create(w, name, true);
         }

@@ -69,11 +69,11 @@ static void release(struct h2 *c, const char *reason)
     }
     timer_cancel(&c->timer);
     c->draining = true;
-    while ((s = TAILQ_FIRST(&c->streams)) != NULL) {
+    while ((s = TAILQ_FIRST(&c->streams)) != nullptr) {
         s->loss = reason;
         h2_close_stream(s, H2_LOST);
     }
-    if (c->queue != NULL) {
+    if (c->queue != nullptr) {
         TAILQ_REMOVE(c->queue, c, queue_link);
     }
     h2_stop_waiting(c);
@@ -81,7 +81,7 @@ static void release(struct h2 *c, const char *reason)
     event_free(c->readable);
     event_free(c->writable);
     nghttp2_session_del(c->session);
-    if (c->http1 != NULL) {
+    if (c->http1 != nullptr) {
         c->config.http1->close(c);
     }
     h2_release_rest(c);
@@ -92,7 +92,7 @@ static void release(struct h2 *c, const char *reason)
 
 void h2_fail(struct h2 *c, const char *reason)
 {
-    if (c->tls != NULL && tls_error(c->tls) != NULL) {
+    if (c->tls != nullptr && tls_error(c->tls) != nullptr) {
         /*
          * Report the TLS error, because the caller's reason is only its
          * consequence.
@@ -114,7 +114,7 @@ void h2_fail(struct h2 *c, const char *reason)
 
 void h2_free(struct h2 *c)
 {
-    release(c, NULL);
+    release(c, nullptr);
     tls_session_free(c->tls);
     free(c);
 }
@@ -136,7 +136,7 @@ static void send_pending(struct h2 *c)
 
 void h2_evict(struct h2 *c)
 {
-    if (c->session != NULL) {
+    if (c->session != nullptr) {
         (void)nghttp2_session_terminate_session(c->session, NGHTTP2_NO_ERROR);
         send_pending(c);
     }
@@ -187,7 +187,7 @@ static void hold_input(struct h2 *c, const uint8_t *data, size_t size)
 
 static bool is_throttled(const struct h2 *c)
 {
-    return c->config.throttle != NULL || c->is_costly;
+    return c->config.throttle != nullptr || c->is_costly;
 }
 
 /*
@@ -254,7 +254,7 @@ static void feed_http1(struct h2 *c, const uint8_t *data, size_t size)
 static void receive_http1(struct h2 *c, size_t seen, const uint8_t *data,
                           size_t size)
 {
-    if (c->config.http1 == NULL) {
+    if (c->config.http1 == nullptr) {
         (void)h2_write(c, (const uint8_t *)http1_answer,
                        sizeof(http1_answer) - 1);
         h2_linger(c);
@@ -307,7 +307,7 @@ static void feed_held(struct h2 *c)
     struct buffer held = c->held;
 
     c->held = (struct buffer){.memory = held.memory};
-    if (c->http1 != NULL) {
+    if (c->http1 != nullptr) {
         feed_http1(c, held.data, held.size);
     } else {
         (void)feed(c, held.data, held.size);
@@ -348,11 +348,11 @@ static bool continue_handshake(struct h2 *c, bool ok)
 static const char *explain_http1(const struct h2 *c, const uint8_t *data,
                                  size_t size)
 {
-    if (c->tls != NULL) {
+    if (c->tls != nullptr) {
         return "the server does not speak HTTP/2";
     }
     if (memmem(data, size, TLS_PEER_PORT_ERROR, strlen(TLS_PEER_PORT_ERROR)) !=
-        NULL) {
+        nullptr) {
         return TLS_PEER_PORT_ERROR;
     }
     return "the server does not speak HTTP/2 without TLS; check the port, or "
@@ -380,7 +380,7 @@ static void read_input(struct h2 *c)
     ssize_t n;
 
     if (c->held.size > 0 && c->state == H2_OPEN &&
-        (c->http1 == NULL || TAILQ_EMPTY(&c->streams))) {
+        (c->http1 == nullptr || TAILQ_EMPTY(&c->streams))) {
         feed_held(c);
         return;
     }
@@ -396,7 +396,7 @@ static void read_input(struct h2 *c)
     if (c->state == H2_HANDSHAKE && !continue_handshake(c, n >= 0)) {
         return;
     }
-    if (is_end_of_input && c->http1 != NULL && c->state == H2_OPEN &&
+    if (is_end_of_input && c->http1 != nullptr && c->state == H2_OPEN &&
         c->config.http1->end_input(c)) {
         return;
     }
@@ -414,7 +414,7 @@ static void read_input(struct h2 *c)
         c->pinged = false;
         h2_start_keepalive(c);
     }
-    if (c->http1 != NULL && c->state == H2_OPEN) {
+    if (c->http1 != nullptr && c->state == H2_OPEN) {
         feed_http1(c, data, (size_t)n);
     } else if (!c->server && !c->up && n >= 5 &&
                memcmp(data, "HTTP/", 5) == 0) {
@@ -432,7 +432,7 @@ static void handle_input(struct h2 *c, void (*handle)(struct h2 *c))
     struct h2_hook after_io = c->config.after_io;
 
     handle(c);
-    if (after_io.call != NULL) {
+    if (after_io.call != nullptr) {
         after_io.call(after_io.context);
     }
 }
@@ -441,7 +441,7 @@ void h2_take_turn(struct h2 *c)
 {
     struct h2_loop *l = c->loop;
 
-    ASSERT(c->turn_queue == NULL);
+    ASSERT(c->turn_queue == nullptr);
     h2_begin_turn(l);
     handle_input(c, read_input);
     h2_end_turn(l);
@@ -478,8 +478,8 @@ static void finish_connect(struct h2 *c)
         timer_set(c->loop->base, &c->timer,
                   clock_ms() + c->config.connected_handshake_ms);
     }
-    event_add(c->readable, NULL);
-    if (c->tls != NULL) {
+    event_add(c->readable, nullptr);
+    if (c->tls != nullptr) {
         c->state = H2_HANDSHAKE;
         /* The client sends the first message of the handshake. */
         h2_mark_dirty(c);
@@ -512,10 +512,10 @@ static bool allows_any_pings(const struct h2 *c)
 {
     const struct h2_stream *s = TAILQ_FIRST(&c->streams);
 
-    while (s != NULL && !s->allows_any_pings) {
+    while (s != nullptr && !s->allows_any_pings) {
         s = TAILQ_NEXT(s, link);
     }
-    return s != NULL;
+    return s != nullptr;
 }
 
 /* The handshake has timed out, or it is time for a ping or its timeout. */
@@ -530,7 +530,7 @@ static void on_timer(struct timer *t)
         h2_fail(c, "the handshake timed out");
         return;
     }
-    if (c->http1 != NULL) {
+    if (c->http1 != nullptr) {
         c->config.http1->on_timer(c);
         return;
     }
@@ -560,7 +560,7 @@ static void on_timer(struct timer *t)
     }
     c->spaced_until_ms = now + c->config.ping_spacing_ms;
     c->pinged = true;
-    (void)nghttp2_submit_ping(c->session, NGHTTP2_FLAG_NONE, NULL);
+    (void)nghttp2_submit_ping(c->session, NGHTTP2_FLAG_NONE, nullptr);
     h2_mark_dirty(c);
     timer_set(c->loop->base, &c->timer, now + c->config.ping_timeout_ms);
 }
@@ -584,7 +584,7 @@ static struct h2 *new_connection(struct h2_loop *l,
     TAILQ_INSERT_TAIL(&l->all, c, loop_link);
     c->readable = event_new(l->base, fd, EV_READ | EV_PERSIST, on_readable, c);
     c->writable = event_new(l->base, fd, EV_WRITE, on_writable, c);
-    if (c->readable == NULL || c->writable == NULL) {
+    if (c->readable == nullptr || c->writable == nullptr) {
         abort();
     }
     if (config->handshake_ms > 0) {
@@ -601,12 +601,12 @@ struct h2 *h2_new_server(struct h2_loop *l, const struct h2_config *config,
 
     c->server = true;
     c->state = H2_PREFACE;
-    if (config->tls != NULL) {
+    if (config->tls != nullptr) {
         c->state = H2_HANDSHAKE;
         c->tls = tls_accept(config->tls);
         h2_update_charge(c);
     }
-    event_add(c->readable, NULL);
+    event_add(c->readable, nullptr);
     return c;
 }
 
@@ -616,7 +616,7 @@ struct h2 *h2_new_client(struct h2_loop *l, const struct h2_config *config,
     struct h2 *c = new_connection(l, config, fd);
 
     c->state = H2_CONNECTING;
-    if (config->tls != NULL) {
+    if (config->tls != nullptr) {
         c->tls = tls_connect(config->tls, config->tls_host);
         c->close_reason = tls_error(c->tls);
     }
@@ -636,10 +636,10 @@ const struct tls_session *h2_tls(const struct h2 *c)
 
 bool h2_is_rejected(const struct h2 *c)
 {
-    return c->rejected || (c->tls != NULL && tls_error(c->tls) != NULL);
+    return c->rejected || (c->tls != nullptr && tls_error(c->tls) != nullptr);
 }
 
 bool h2_is_http1(const struct h2 *c)
 {
-    return c->http1 != NULL;
+    return c->http1 != nullptr;
 }

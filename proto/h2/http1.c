@@ -139,7 +139,7 @@ static void note_header(struct http1 *h, struct slice name)
     } else if (slice_is(name, "host")) {
         h->is_malformed = h->is_malformed || h->has_host; /* §3.2 */
         h->has_host = true;
-    } else if (name.size > 0 && memchr(name.data, ' ', name.size) != NULL) {
+    } else if (name.size > 0 && memchr(name.data, ' ', name.size) != nullptr) {
         h->is_malformed = true; /* §5.1 */
     }
 }
@@ -149,7 +149,7 @@ static void pass_header(struct h2 *c)
 {
     struct http1 *h = c->http1;
 
-    if (h->stream == NULL) {
+    if (h->stream == nullptr) {
         open_stream(c);
     }
     while (h->value.size > 0 && isblank(h->value.data[h->value.size - 1])) {
@@ -271,9 +271,9 @@ static void reject(struct h2 *c, const char *status)
 {
     struct http1 *h = c->http1;
 
-    if (h->stream != NULL) {
+    if (h->stream != nullptr) {
         h2_close_stream(h->stream, H2_LOST);
-        h->stream = NULL;
+        h->stream = nullptr;
     }
     if (!h->has_started) {
         h->head.size = 0;
@@ -357,7 +357,7 @@ static void finish_response(struct h2 *c)
     if (!s->remote_ended || h->is_half_closed) {
         h->last = true; /* the rest of the request is discarded */
     }
-    h->stream = NULL;
+    h->stream = nullptr;
     h->has_started = false;
     h->is_chunked = false;
     h->target.size = 0;
@@ -397,7 +397,7 @@ static size_t put_head(struct h2 *c, uint8_t *out, size_t body_bytes, bool more)
     memcpy(out, h->head.data, n);
     memcpy(out + n, framing, (size_t)size);
     n += (size_t)size;
-    (void)evutil_date_rfc1123(date, sizeof(date), NULL);
+    (void)evutil_date_rfc1123(date, sizeof(date), nullptr);
     /* Without keep-alive, a client of HTTP/1.0 waits for the close. */
     size = snprintf(framing, sizeof(framing), "Date: %s\r\n%s\r\n", date,
                     h->last                     ? "Connection: close\r\n"
@@ -476,14 +476,14 @@ static size_t gather(struct h2 *c, uint8_t *out)
     struct http1 *h = c->http1;
     size_t n = 0;
 
-    if (h->stream != NULL && h->stream->headers_state != H2_HEADERS_NONE) {
+    if (h->stream != nullptr && h->stream->headers_state != H2_HEADERS_NONE) {
         return waits_for_body(h) ? 0 : put_body(c, out);
     }
-    if (h->stream == NULL && h->head.size > 0) { /* the response of reject() */
+    if (h->stream == nullptr && h->head.size > 0) { /* the response of reject() */
         n = h->head.size;
         memcpy(out, h->head.data, n);
         h->head.size = 0;
-    } else if (h->stream != NULL && h->has_headers && h->continues) {
+    } else if (h->stream != nullptr && h->has_headers && h->continues) {
         h->continues = false;
         if (!h->stream->remote_ended) {
             n = put_text(out, "HTTP/1.1 100 Continue\r\n\r\n");
@@ -503,7 +503,7 @@ static size_t receive(struct h2 *c, const uint8_t *data, size_t size)
     if (c->closing) {
         return size;
     }
-    if (h->stream != NULL && h->stream->remote_ended) {
+    if (h->stream != nullptr && h->stream->remote_ended) {
         /* The next request waits for this response, unless that is the last. */
         return h->last ? size : 0;
     }
@@ -542,9 +542,9 @@ static void on_timer(struct h2 *c)
         set_timer(c, HALF_CLOSE_MS); /* h2_reset_stalled() limits this */
     } else if (h->is_half_closed) {
         h2_fail(c, "connection closed by the peer");
-    } else if (h->stream != NULL && h->stream->remote_ended) {
+    } else if (h->stream != nullptr && h->stream->remote_ended) {
         drop_pipeline(c);
-    } else if (h->stream == NULL ||
+    } else if (h->stream == nullptr ||
                h->stream->headers_state == H2_HEADERS_NONE ||
                waits_for_body(h)) {
         if (h->has_headers && idle_ms < c->config.client_timeout_ms) {
@@ -563,11 +563,11 @@ static bool end_input(struct h2 *c)
 {
     struct http1 *h = c->http1;
 
-    if (h->stream == NULL && (c->rest.size > 0 || net_has_unsent(c->fd))) {
+    if (h->stream == nullptr && (c->rest.size > 0 || net_has_unsent(c->fd))) {
         /* The last response is complete, but a part of it is not sent yet. */
         c->closing = true;
         h2_mark_dirty(c);
-    } else if (h->stream == NULL || !h->stream->remote_ended) {
+    } else if (h->stream == nullptr || !h->stream->remote_ended) {
         return false;
     }
     h->is_half_closed = true;
@@ -578,7 +578,7 @@ static bool end_input(struct h2 *c)
 
 static void drain(struct h2 *c)
 {
-    if (c->http1->stream == NULL) {
+    if (c->http1->stream == nullptr) {
         c->close_reason = "drained";
     } else {
         c->http1->last = true;
@@ -607,7 +607,7 @@ static void close_connection(struct h2 *c)
     buffer_release(&h->value);
     buffer_release(&h->head);
     free(h);
-    c->http1 = NULL;
+    c->http1 = nullptr;
 }
 
 const struct h2_http1 h2_http1 = {

@@ -42,7 +42,7 @@ static void update_pause(struct h2 *c)
      * A connection that still waits for a flush has more to write, so its
      * socket counts as full.
      */
-    bool socket_is_full = c->write_armed || c->queue != NULL;
+    bool socket_is_full = c->write_armed || c->queue != nullptr;
     bool pause = c->server && socket_is_full && h2_is_backed_up(c);
 
     c->unread = c->queued;
@@ -60,13 +60,13 @@ static void update_pause(struct h2 *c)
 
 static bool has_tls_output(const struct h2 *c)
 {
-    return c->tls != NULL && c->state != H2_CONNECTING &&
+    return c->tls != nullptr && c->state != H2_CONNECTING &&
            tls_has_output(c->tls);
 }
 
 static bool is_over(const struct h2 *c)
 {
-    return c->session != NULL && c->rest.size == 0 &&
+    return c->session != nullptr && c->rest.size == 0 &&
            !nghttp2_session_want_read(c->session) &&
            !nghttp2_session_want_write(c->session);
 }
@@ -79,7 +79,7 @@ static size_t flush(struct h2 *c)
 {
     ssize_t n = 0;
 
-    if (c->close_reason != NULL) {
+    if (c->close_reason != nullptr) {
         h2_fail(c, c->close_reason);
         return 0;
     }
@@ -135,27 +135,27 @@ void h2_loop_flush(struct h2_loop *l)
     l->n_bulk_readers_before = l->n_bulk_readers;
     l->n_bulk_readers = 0;
     l->turns_us = 0;
-    while ((c = TAILQ_FIRST(&l->dirty)) != NULL) {
+    while ((c = TAILQ_FIRST(&l->dirty)) != nullptr) {
         TAILQ_REMOVE(&l->dirty, c, queue_link);
-        c->queue = NULL;
+        c->queue = nullptr;
         if ((written >= FLUSH_BYTES && c->queued > WRITE_BYTES) ||
             (written >= FLUSH_BYTES_MAX && c->queued > SMALL_BYTES) ||
-            (c->config.throttle != NULL &&
+            (c->config.throttle != nullptr &&
              n_throttled >= THROTTLED_WRITES_MAX)) {
             h2_enqueue(c, &l->late);
         } else {
             struct h2_hook after_io = c->config.after_io;
 
-            n_throttled += c->config.throttle != NULL;
+            n_throttled += c->config.throttle != nullptr;
             written += flush(c); /* may free c */
-            if (after_io.call != NULL) {
+            if (after_io.call != nullptr) {
                 after_io.call(after_io.context);
             }
         }
     }
-    while ((c = TAILQ_FIRST(&l->late)) != NULL) {
+    while ((c = TAILQ_FIRST(&l->late)) != nullptr) {
         TAILQ_REMOVE(&l->late, c, queue_link);
-        c->queue = NULL;
+        c->queue = nullptr;
         h2_mark_dirty(c);
     }
     if (!TAILQ_EMPTY(&l->dirty) || !TAILQ_EMPTY(&l->turn_queues)) {
@@ -176,10 +176,10 @@ void h2_loop_measure_sockets(struct h2_loop *l)
     struct h2 *next = TAILQ_FIRST(&l->all);
     size_t n_idle = 0;
 
-    while (next != NULL && n_idle < IDLE_SOCKETS) {
+    while (next != nullptr && n_idle < IDLE_SOCKETS) {
         struct h2 *c = next;
 
-        next = c != last ? TAILQ_NEXT(c, loop_link) : NULL;
+        next = c != last ? TAILQ_NEXT(c, loop_link) : nullptr;
         if (!c->may_fill) {
             n_idle++;
         }
@@ -198,7 +198,7 @@ void h2_loop_check_certificates(struct h2_loop *l)
 
     TAILQ_FOREACH(c, &l->all, loop_link)
     {
-        if (c->tls != NULL && !tls_check_again(c->tls)) {
+        if (c->tls != nullptr && !tls_check_again(c->tls)) {
             c->close_reason = tls_error(c->tls);
             h2_mark_dirty(c);
         }
@@ -215,7 +215,7 @@ static void on_again(evutil_socket_t fd, short what, void *loop)
 
     (void)fd;
     (void)what;
-    while ((c = h2_next_turn(loop)) != NULL) {
+    while ((c = h2_next_turn(loop)) != nullptr) {
         h2_take_turn(c);
     }
 }
@@ -228,7 +228,7 @@ void h2_loop_init(struct h2_loop *l, struct event_base *base)
     TAILQ_INIT(&l->late);
     TAILQ_INIT(&l->turn_queues);
     l->again = evtimer_new(base, on_again, l);
-    if (l->again == NULL) {
+    if (l->again == nullptr) {
         abort();
     }
     l->read_buffer = mem_alloc(READ_BYTES + TLS_RECORD_BYTES, 1);

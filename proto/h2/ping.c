@@ -17,7 +17,7 @@
  */
 bool h2_is_withheld(const struct h2 *c)
 {
-    return c->config.is_starting && !c->draining && c->session != NULL &&
+    return c->config.is_starting && !c->draining && c->session != nullptr &&
            c->input.last_opened == 0 &&
            nghttp2_session_get_remote_settings(
                c->session, NGHTTP2_SETTINGS_ENABLE_PUSH) != 0;
@@ -41,14 +41,14 @@ void h2_ping_once(struct h2 *c)
 {
     if (!c->ping_pending) { /* one ping for all calls of the connection */
         c->ping_pending = true;
-        (void)nghttp2_submit_ping(c->session, NGHTTP2_FLAG_NONE, NULL);
+        (void)nghttp2_submit_ping(c->session, NGHTTP2_FLAG_NONE, nullptr);
         h2_mark_dirty(c);
     }
 }
 
 bool h2_is_active_since(struct h2 *c, uint64_t ms)
 {
-    if (c->http1 != NULL) {
+    if (c->http1 != nullptr) {
         /*
          * Assume that the peer is active: HTTP/1 has no pings; see
          * net_set_timeout().
@@ -81,11 +81,11 @@ void h2_drain(struct h2 *c)
     }
     c->draining = true;
     h2_mark_dirty(c);
-    if (c->http1 != NULL) {
+    if (c->http1 != nullptr) {
         c->config.http1->drain(c);
         return;
     }
-    if (c->session == NULL) {
+    if (c->session == nullptr) {
         c->close_reason = "drained";
         return;
     }
@@ -94,7 +94,7 @@ void h2_drain(struct h2 *c)
         return;
     }
     (void)nghttp2_submit_shutdown_notice(c->session);
-    (void)nghttp2_submit_ping(c->session, NGHTTP2_FLAG_NONE, NULL);
+    (void)nghttp2_submit_ping(c->session, NGHTTP2_FLAG_NONE, nullptr);
     c->goaway = H2_GOAWAY_NOTICE;
     timer_set(c->loop->base, &c->timer, clock_ms() + c->config.ping_timeout_ms);
 }
@@ -106,7 +106,7 @@ void h2_finish_drain(struct h2 *c)
     (void)nghttp2_submit_goaway(
         c->session, NGHTTP2_FLAG_NONE,
         nghttp2_session_get_last_proc_stream_id(c->session), NGHTTP2_NO_ERROR,
-        NULL, 0);
+        nullptr, 0);
 }
 
 void h2_on_ping_response(struct h2 *c, const uint8_t *data)

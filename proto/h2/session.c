@@ -45,7 +45,7 @@ static int on_begin_headers(nghttp2_session *session,
     static const nghttp2_extpri round_robin = {NGHTTP2_EXTPRI_DEFAULT_URGENCY,
                                                1};
     struct h2 *c = context;
-    struct h2_stream *s = NULL;
+    struct h2_stream *s = nullptr;
 
     c->header_bytes = 0;
     if (!c->server || frame->headers.cat != NGHTTP2_HCAT_REQUEST) {
@@ -54,7 +54,7 @@ static int on_begin_headers(nghttp2_session *session,
     if (c->goaway != H2_GOAWAY_FINAL) {
         s = c->config.events->on_request(c);
     }
-    if (s == NULL) {
+    if (s == nullptr) {
         (void)nghttp2_submit_rst_stream(session, NGHTTP2_FLAG_NONE,
                                         frame->hd.stream_id,
                                         NGHTTP2_REFUSED_STREAM);
@@ -77,7 +77,7 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame,
         nghttp2_session_get_stream_user_data(session, frame->hd.stream_id);
 
     (void)flags;
-    if (s == NULL) {
+    if (s == nullptr) {
         return 0;
     }
     /* HTTP/2 counts 32 bytes more for each field (RFC 9113 §6.5.2). */
@@ -140,7 +140,7 @@ static int on_frame(nghttp2_session *session, const nghttp2_frame *frame,
     case NGHTTP2_HEADERS:
     case NGHTTP2_DATA:
         s = nghttp2_session_get_stream_user_data(session, frame->hd.stream_id);
-        if (s == NULL) {
+        if (s == nullptr) {
             break;
         }
         if (frame->hd.type == NGHTTP2_HEADERS) {
@@ -180,7 +180,7 @@ static int on_data(nghttp2_session *session, uint8_t flags, int32_t id,
     struct h2_stream *s = nghttp2_session_get_stream_user_data(session, id);
 
     (void)flags;
-    if (s != NULL) {
+    if (s != nullptr) {
         c->config.events->on_data(s, data, size);
     }
     return 0;
@@ -192,7 +192,7 @@ static int on_stream_close(nghttp2_session *session, int32_t id, uint32_t error,
     struct h2_stream *s = nghttp2_session_get_stream_user_data(session, id);
 
     (void)context;
-    if (s != NULL) {
+    if (s != nullptr) {
         h2_close_stream(s, error);
     }
     return 0;
@@ -212,7 +212,7 @@ static int on_frame_sent(nghttp2_session *session, const nghttp2_frame *frame,
         return 0;
     }
     s = nghttp2_session_get_stream_user_data(session, frame->hd.stream_id);
-    if (s == NULL) {
+    if (s == nullptr) {
         return 0;
     }
     s->headers_state = H2_HEADERS_SENT;
@@ -255,7 +255,7 @@ static nghttp2_session_callbacks *new_callbacks(void)
 /* The memory that a block uses, with the header that malloc() adds. */
 static size_t block_bytes(void *block)
 {
-    return block != NULL ? malloc_usable_size(block) + sizeof(size_t) : 0;
+    return block != nullptr ? malloc_usable_size(block) + sizeof(size_t) : 0;
 }
 
 static void *realloc_cb(void *block, size_t size, void *connection)
@@ -270,7 +270,7 @@ static void *realloc_cb(void *block, size_t size, void *connection)
 
 static void *alloc_cb(size_t size, void *connection)
 {
-    return realloc_cb(NULL, size, connection);
+    return realloc_cb(nullptr, size, connection);
 }
 
 static void *calloc_cb(size_t n, size_t size, void *connection)
@@ -324,7 +324,7 @@ void h2_sessions_init(struct h2_loop *l)
      * nghttp2 counts each DATA frame for a reset stream as a "glitch". But an
      * honest peer may have a whole window in flight when its call is rejected.
      */
-    if (nghttp2_option_set_glitch_rate_limit != NULL) {
+    if (nghttp2_option_set_glitch_rate_limit != nullptr) {
         nghttp2_option_set_glitch_rate_limit(option, RESETS_AT_ONCE,
                                              RESETS_PER_S);
     }
@@ -484,10 +484,10 @@ ssize_t h2_gather(struct h2 *c, uint8_t *out, size_t size_max)
 {
     size_t n = 0;
 
-    if (c->http1 != NULL) {
+    if (c->http1 != nullptr) {
         return (ssize_t)c->config.http1->gather(c, out);
     }
-    while (c->session != NULL && !h2_is_withheld(c) && n < size_max) {
+    while (c->session != nullptr && !h2_is_withheld(c) && n < size_max) {
         const uint8_t *data;
         ssize_t size = nghttp2_session_mem_send(c->session, &data);
 

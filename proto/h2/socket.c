@@ -16,7 +16,7 @@
 
 void h2_enqueue(struct h2 *c, struct h2_list *queue)
 {
-    if (c->queue == NULL) {
+    if (c->queue == nullptr) {
         c->queue = queue;
         TAILQ_INSERT_TAIL(queue, c, queue_link);
     }
@@ -38,8 +38,8 @@ static void ask_kernel_for_socket_bytes(struct h2 *c)
 /* Count the memory, with the socket's buffers as they were last measured. */
 static void count_memory(struct h2 *c)
 {
-    bool is_unread = c->paused || c->held.size > 0 || c->turn_queue != NULL;
-    size_t tls_bytes = c->tls != NULL ? tls_session_bytes(c->tls) : 0;
+    bool is_unread = c->paused || c->held.size > 0 || c->turn_queue != nullptr;
+    size_t tls_bytes = c->tls != nullptr ? tls_session_bytes(c->tls) : 0;
     size_t overhead = c->socket_bytes + tls_bytes;
 
     if (!c->may_fill && (c->socket_bytes > 0 || is_unread)) {
@@ -85,7 +85,7 @@ static size_t read_bytes_max(const struct h2 *c)
                    : l->n_bulk_readers + 1;
     size_t share = READ_BYTES / n;
 
-    if (c->config.throttle != NULL) {
+    if (c->config.throttle != nullptr) {
         return OWN_READ_BYTES; /* TLS cannot stop in the middle of a read */
     }
     if (!c->config.shares_input) {
@@ -104,12 +104,12 @@ static ssize_t socket_read(struct h2 *c, uint8_t *data)
         n = recv(c->fd, data, read_bytes_max(c), 0);
     } while (n < 0 && errno == EINTR);
     if (n > 0) {
-        if (c->config.traffic != NULL) {
+        if (c->config.traffic != nullptr) {
             c->config.traffic->received += (uint64_t)n;
         }
         c->unmeasured_bytes += (size_t)n;
         c->loop->n_bulk_readers += c->config.shares_input &&
-                                   c->config.throttle == NULL &&
+                                   c->config.throttle == nullptr &&
                                    (size_t)n >= OWN_READ_BYTES;
         return n;
     }
@@ -149,7 +149,7 @@ static ssize_t tls_socket_read(struct h2 *c)
 
 ssize_t h2_read(struct h2 *c)
 {
-    if (c->tls == NULL || c->state == H2_LINGER) {
+    if (c->tls == nullptr || c->state == H2_LINGER) {
         return socket_read(c, c->loop->read_buffer);
     }
     return tls_socket_read(c);
@@ -157,8 +157,8 @@ ssize_t h2_read(struct h2 *c)
 
 void h2_resume_input(struct h2 *c)
 {
-    event_add(c->readable, NULL);
-    if (c->held.size > 0 || (c->tls != NULL && tls_is_ended(c->tls))) {
+    event_add(c->readable, nullptr);
+    if (c->held.size > 0 || (c->tls != nullptr && tls_is_ended(c->tls))) {
         event_active(c->readable, EV_READ, 0);
     }
 }
@@ -169,7 +169,7 @@ void h2_arm_write(struct h2 *c)
 {
     if (!c->write_armed) {
         c->write_armed = true;
-        event_add(c->writable, NULL);
+        event_add(c->writable, nullptr);
     }
 }
 
@@ -185,7 +185,7 @@ static ssize_t socket_write(struct h2 *c, const uint8_t *data, size_t size)
         return 0;
     }
     if (n > 0) {
-        if (c->config.traffic != NULL) {
+        if (c->config.traffic != nullptr) {
             c->config.traffic->sent += (uint64_t)n;
         }
         c->unmeasured_bytes += (size_t)n;
@@ -211,7 +211,7 @@ bool h2_write(struct h2 *c, const uint8_t *data, size_t size)
 {
     struct buffer *records = &c->loop->records;
 
-    if (c->tls == NULL) {
+    if (c->tls == nullptr) {
         return write_or_keep(c, data, size);
     }
     records->size = 0;
@@ -249,10 +249,10 @@ bool h2_write_rest(struct h2 *c)
 
 void h2_shut_down_tls(struct h2 *c)
 {
-    if (c->tls != NULL && c->rest.size == 0) {
+    if (c->tls != nullptr && c->rest.size == 0) {
         tls_shutdown(c->tls);
         if (tls_has_output(c->tls)) {
-            (void)h2_write(c, NULL, 0);
+            (void)h2_write(c, nullptr, 0);
         }
     }
 }
@@ -264,7 +264,7 @@ void h2_linger(struct h2 *c)
     h2_shut_down_tls(c);
     (void)shutdown(c->fd, SHUT_WR);
     c->state = H2_LINGER;
-    event_add(c->readable, NULL);
+    event_add(c->readable, nullptr);
     timer_cancel(&c->timer);
     /* A peer that still has output to read gets more time. */
     linger_ms = net_has_unsent(c->fd) ? c->config.client_timeout_ms

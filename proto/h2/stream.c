@@ -31,7 +31,7 @@
 
 void h2_add_stream(struct h2 *c, struct h2_stream *s, int32_t id)
 {
-    ASSERT(s->h2 == NULL);
+    ASSERT(s->h2 == nullptr);
     s->h2 = c;
     s->id = id;
     TAILQ_INSERT_TAIL(&c->streams, s, link);
@@ -48,7 +48,7 @@ size_t h2_stream_queued(const struct h2_stream *s)
 
 static void set_out_start(struct h2_stream *s, size_t start)
 {
-    if (s->h2 != NULL && s->h2->server) {
+    if (s->h2 != nullptr && s->h2->server) {
         s->h2->kept = s->h2->kept - s->out_start + start;
     }
     s->out_start = start;
@@ -57,7 +57,7 @@ static void set_out_start(struct h2_stream *s, size_t start)
 /* Free the large buffer of a server's stream that has sent all of it. */
 static void release_idle_buffer(struct h2_stream *s)
 {
-    if (s->h2->server && s->out.size == 0 && s->parts == NULL &&
+    if (s->h2->server && s->out.size == 0 && s->parts == nullptr &&
         s->out.capacity > H2_STREAM_OWN_BYTES) {
         buffer_release(&s->out);
     }
@@ -105,7 +105,7 @@ static size_t consume_part(struct h2_stream *s, size_t size)
 static void consume(struct h2_stream *s, size_t size)
 {
     s->h2->queued -= size;
-    while (size > 0 && s->parts != NULL) {
+    while (size > 0 && s->parts != nullptr) {
         size -= consume_part(s, size);
     }
     set_out_start(s, s->out_start + size);
@@ -126,10 +126,10 @@ void h2_close_stream(struct h2_stream *s, uint32_t error)
     struct h2 *c = s->h2;
 
     drop_output(s);
-    buffer_charge_to(&s->out, NULL);
+    buffer_charge_to(&s->out, nullptr);
     TAILQ_REMOVE(&c->streams, s, link);
     c->n_streams--;
-    s->h2 = NULL;
+    s->h2 = nullptr;
     c->config.events->on_closed(s, error);
 }
 
@@ -165,7 +165,7 @@ void h2_stream_consume(struct h2_stream *s, size_t size)
     if (s->out.capacity > H2_STREAM_OWN_BYTES) {
         keep_idle_buffer(s);
     }
-    if (size > 0 && s->h2->config.events->on_sent != NULL) {
+    if (size > 0 && s->h2->config.events->on_sent != nullptr) {
         s->h2->config.events->on_sent(s);
     }
 }
@@ -194,7 +194,7 @@ static void copy_with_parts(const struct h2_stream *s, uint8_t *to, size_t size)
 {
     const uint8_t *own = s->out.data + s->out_start;
 
-    for (const struct h2_part *p = s->parts; p != NULL && size > 0;
+    for (const struct h2_part *p = s->parts; p != nullptr && size > 0;
          p = p->next) {
         size_t before = MIN(p->before, size);
         size_t n = MIN(p->bytes.size, size - before);
@@ -213,10 +213,10 @@ size_t h2_take_output(struct h2_stream *s, uint8_t *out, size_t size,
 {
     size_t n = MIN(h2_stream_queued(s), size);
 
-    if (s->translate != NULL) {
+    if (s->translate != nullptr) {
         return s->translate(s, out, size, more);
     }
-    if (s->parts != NULL) {
+    if (s->parts != nullptr) {
         copy_with_parts(s, out, n);
     } else if (n > 0) { /* a call without a message has no buffer */
         memcpy(out, s->out.data + s->out_start, n);
@@ -271,19 +271,19 @@ void h2_stream_headers(struct h2_stream *s, const struct h2_header *headers,
                                       .read_callback = read_output};
 
     ASSERT(s->headers_state == H2_HEADERS_NONE && n <= RESPONSE_HEADERS_MAX);
-    if (s->h2 == NULL) {
+    if (s->h2 == nullptr) {
         return;
     }
     s->headers_state = H2_HEADERS_SUBMITTED;
     s->ended = end;
-    if (s->h2->http1 != NULL) {
+    if (s->h2->http1 != nullptr) {
         s->h2->config.http1->send_headers(s->h2, headers, n);
         h2_mark_dirty(s->h2);
         return;
     }
     fill_nv(nv, headers, n);
     (void)nghttp2_submit_response(s->h2->session, s->id, nv, n,
-                                  end ? NULL : &provider);
+                                  end ? nullptr : &provider);
     h2_mark_dirty(s->h2);
 }
 
@@ -300,7 +300,7 @@ static void wake(struct h2_stream *s)
 /* Account for size newly queued bytes, and wake the stream. */
 static void added(struct h2_stream *s, size_t size)
 {
-    if (s->h2 == NULL) {
+    if (s->h2 == nullptr) {
         return;
     }
     s->h2->queued += size;
@@ -330,7 +330,7 @@ void h2_stream_share(struct h2_stream *s, struct shared *shared,
 
     ASSERT(!s->ended && bytes.size > 0);
     ASSERT(s->out.size > 0); /* out has at least the prefix of the message */
-    if (s->h2 == NULL) {
+    if (s->h2 == nullptr) {
         return;
     }
     p = mem_alloc(1, sizeof(*p));
@@ -338,7 +338,7 @@ void h2_stream_share(struct h2_stream *s, struct shared *shared,
     p->before = s->out.size - s->out_start - s->before_parts;
     p->bytes = bytes;
     shared_hold(&p->reference, shared, s->h2->config.memory);
-    *(s->parts != NULL ? &s->last_part->next : &s->parts) = p;
+    *(s->parts != nullptr ? &s->last_part->next : &s->parts) = p;
     s->last_part = p;
     s->before_parts += p->before;
     s->part_bytes += bytes.size;
@@ -363,7 +363,7 @@ void h2_stream_give(struct h2_stream *s, struct buffer *b, size_t start)
 
 void h2_stream_ping_idle(struct h2_stream *s)
 {
-    if (s->h2 != NULL && s->h2->http1 == NULL) {
+    if (s->h2 != nullptr && s->h2->http1 == nullptr) {
         h2_ping_once(s->h2);
     }
 }
@@ -385,19 +385,19 @@ void h2_stream_end(struct h2_stream *s, const struct h2_header *trailers,
     for (size_t i = 0; i < n; i++) {
         s->trailers[i] = trailers[i];
     }
-    if (s->h2 != NULL) {
+    if (s->h2 != nullptr) {
         wake(s);
     }
 }
 
 void h2_stream_reset(struct h2_stream *s, enum h2_error error)
 {
-    if (s->h2 == NULL || s->reset) {
+    if (s->h2 == nullptr || s->reset) {
         return;
     }
     s->reset = true;
     drop_output(s);
-    if (s->h2->http1 != NULL) {
+    if (s->h2->http1 != nullptr) {
         s->h2->close_reason = "the response was cancelled";
         h2_mark_dirty(s->h2);
         return;
@@ -409,7 +409,7 @@ void h2_stream_reset(struct h2_stream *s, enum h2_error error)
 
 void h2_stream_release(struct h2_stream *s)
 {
-    ASSERT(s->h2 == NULL);
+    ASSERT(s->h2 == nullptr);
     buffer_release(&s->out);
 }
 
@@ -421,7 +421,7 @@ bool h2_request(struct h2 *c, struct h2_stream *s,
                                       .read_callback = read_output};
     int32_t id;
 
-    if (c->draining || c->session == NULL ||
+    if (c->draining || c->session == nullptr ||
         nghttp2_session_get_next_stream_id(c->session) > STREAM_ID_MAX) {
         return false;
     }
@@ -429,7 +429,7 @@ bool h2_request(struct h2 *c, struct h2_stream *s,
         nv = mem_alloc(n, sizeof(*nv));
     }
     fill_nv(nv, headers, n);
-    id = nghttp2_submit_request(c->session, NULL, nv, n, &provider, s);
+    id = nghttp2_submit_request(c->session, nullptr, nv, n, &provider, s);
     if (nv != on_stack) {
         free(nv);
     }
@@ -458,7 +458,7 @@ bool h2_is_congested(const struct h2 *c)
 bool h2_is_backed_up(const struct h2 *c)
 {
     return h2_is_congested(c) ||
-           (c->session != NULL &&
+           (c->session != nullptr &&
             nghttp2_session_get_outbound_queue_size(c->session) > FRAMES_MAX);
 }
 
@@ -538,7 +538,7 @@ static bool is_http1_stalled(const struct h2 *c)
     const struct h2_stream *s = TAILQ_FIRST(&c->streams);
 
     return c->rest.size > 0 && h2_idle_ms(c) >= c->config.client_timeout_ms &&
-           (s == NULL || has_time_limit(s));
+           (s == nullptr || has_time_limit(s));
 }
 
 void h2_reset_stalled(struct h2 *c)
@@ -549,7 +549,7 @@ void h2_reset_stalled(struct h2 *c)
     {
         release_idle_buffer(s);
     }
-    if (c->http1 != NULL) {
+    if (c->http1 != nullptr) {
         if (is_http1_stalled(c)) {
             c->close_reason = "the client is not reading the response";
             h2_mark_dirty(c);

@@ -22,7 +22,7 @@
 
 static struct h2_turn_queue *queue_for(const struct h2 *c)
 {
-    if (c->config.throttle == NULL) {
+    if (c->config.throttle == nullptr) {
         return &c->loop->large_inputs;
     }
     return &c->config.throttle
@@ -39,8 +39,8 @@ bool h2_needs_turn(const struct h2 *c)
     const struct h2_stream *s = TAILQ_FIRST(&c->streams);
 
     /* A waiting connection keeps its place, even if its request has ended. */
-    return c->config.throttle != NULL || c->is_costly ||
-           c->turn_queue != NULL || (s != NULL && s->has_large_input);
+    return c->config.throttle != nullptr || c->is_costly ||
+           c->turn_queue != nullptr || (s != nullptr && s->has_large_input);
 }
 
 bool h2_may_begin_turn(const struct h2_loop *l)
@@ -68,7 +68,7 @@ void h2_wait_for_turn(struct h2 *c)
     struct h2_turn_queue *q = queue_for(c);
 
     event_del(c->readable);
-    if (c->turn_queue != NULL) {
+    if (c->turn_queue != nullptr) {
         return;
     }
     if (TAILQ_EMPTY(&q->waiting)) {
@@ -91,10 +91,10 @@ void h2_stop_waiting(struct h2 *c)
 {
     struct h2_turn_queue *q = c->turn_queue;
 
-    if (q == NULL) {
+    if (q == nullptr) {
         return;
     }
-    c->turn_queue = NULL;
+    c->turn_queue = nullptr;
     TAILQ_REMOVE(&q->waiting, c, turn_link);
     if (TAILQ_EMPTY(&q->waiting)) {
         TAILQ_REMOVE(&c->loop->turn_queues, q, link);
@@ -123,11 +123,11 @@ struct h2 *h2_next_turn(struct h2_loop *l)
             return c;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 void h2_unthrottle(struct h2 *c)
 {
     h2_stop_waiting(c);
-    c->config.throttle = NULL;
+    c->config.throttle = nullptr;
 }

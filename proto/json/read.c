@@ -142,12 +142,12 @@ static bool to_integer(struct json_object *value, bool is_signed, unsigned bits,
 {
     /* Numbers may be strings, and may have a form such as 1.0 or 1e3. */
     const char *text = json_object_get_string(value);
-    bool is_negative = text != NULL && text[0] == '-';
+    bool is_negative = text != nullptr && text[0] == '-';
     uint64_t max = UINT64_MAX >> (64 - bits + (is_signed ? 1 : 0));
-    char *end = NULL;
+    char *end = nullptr;
     long double number;
 
-    if (text == NULL || text[0] == '+' || text[0] == '\0' ||
+    if (text == nullptr || text[0] == '+' || text[0] == '\0' ||
         text[strspn(text, "-0123456789.eE+")] != '\0') {
         return false;
     }
@@ -205,7 +205,7 @@ static bool read_enum(struct reader *r, const ProtobufCFieldDescriptor *f,
     if (json_object_is_type(value, json_type_string)) {
         named = protobuf_c_enum_descriptor_get_value_by_name(
             f->descriptor, json_object_get_string(value));
-        if (named == NULL) {
+        if (named == nullptr) {
             /* An unknown name is ignored, as if the field were not given. */
             return true;
         }
@@ -352,32 +352,32 @@ find_field(const ProtobufCMessageDescriptor *type, const char *key)
             return &type->fields[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static bool read_fields(struct reader *r,
                         const ProtobufCMessageDescriptor *type,
                         struct json_object *object)
 {
-    const ProtobufCFieldDescriptor *variant = NULL;
+    const ProtobufCFieldDescriptor *variant = nullptr;
 
     json_object_object_foreach(object, key, value)
     {
         const ProtobufCFieldDescriptor *f = find_field(type, key);
 
         /* Skip an unknown field, or null, which means the default. */
-        if (f == NULL || value == NULL) {
+        if (f == nullptr || value == nullptr) {
             continue;
         }
         if (strcmp(key, f->name) != 0 &&
-            json_object_object_get(object, f->name) != NULL) {
+            json_object_object_get(object, f->name) != nullptr) {
             snprintf(r->error, JSON_ERROR_BYTES, "proto: duplicate field %s",
                      key);
             return false;
         }
         if ((f->flags & PROTOBUF_C_FIELD_FLAG_ONEOF) != 0) {
             /* One variable is enough: no message of etcd has two oneofs. */
-            if (variant != NULL) {
+            if (variant != nullptr) {
                 snprintf(r->error, JSON_ERROR_BYTES,
                          "proto: %s and %s are mutually exclusive",
                          variant->name, f->name);
@@ -405,7 +405,7 @@ bool json_read(const ProtobufCMessageDescriptor *type, struct slice text,
 
     if (failure.is_incomplete) {
         snprintf(error, JSON_ERROR_BYTES, "unexpected EOF");
-    } else if (failure.what != NULL) {
+    } else if (failure.what != nullptr) {
         snprintf(error, JSON_ERROR_BYTES, "proto: syntax error at byte %zu: %s",
                  failure.at, failure.what);
     } else if (!json_object_is_type(object, json_type_object)) {

@@ -47,7 +47,7 @@ static struct json_object *parse_any_text(struct json_tokener *tokener,
         parse(tokener, (struct slice){copy, text.size}, JSON_TOKENER_STRICT));
     free(copy);
     if (json_tokener_get_error(tokener) != json_tokener_success) {
-        return NULL;
+        return nullptr;
     }
     json_tokener_reset(tokener);
     return parse(tokener, text, flags);
@@ -63,7 +63,7 @@ static uint8_t next_mark(struct slice text, size_t *at)
         const uint8_t *c = text.data + *at;
         size_t escapes = 0;
 
-        if (is_in_string && (c = memchr(c, '"', text.size - *at)) == NULL) {
+        if (is_in_string && (c = memchr(c, '"', text.size - *at)) == nullptr) {
             break;
         }
         *at = (size_t)(c + 1 - text.data);
@@ -110,7 +110,7 @@ struct json_object *json_parse_strictly(struct slice text, int depth_max,
     struct json_object *value;
     enum json_tokener_error error;
 
-    ASSERT(tokener != NULL); /* fails only without memory */
+    ASSERT(tokener != nullptr); /* fails only without memory */
     value = parse_any_text(tokener, text, flags);
     error = json_tokener_get_error(tokener);
     *failure =
@@ -121,7 +121,7 @@ struct json_object *json_parse_strictly(struct slice text, int depth_max,
     } else if (!has_all_fields(value, text, &failure->at)) {
         failure->what = "an object has a duplicate field";
         json_object_put(value);
-        value = NULL;
+        value = nullptr;
     }
     json_tokener_free(tokener);
     return value;

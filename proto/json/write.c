@@ -71,7 +71,7 @@ static void write_number(struct buffer *text, const ProtobufCFieldDescriptor *f,
         return;
     case PROTOBUF_C_TYPE_ENUM:
         named = protobuf_c_enum_descriptor_get_value(f->descriptor, (int)value);
-        if (named != NULL) {
+        if (named != nullptr) {
             json_write_string(text, named->name, strlen(named->name));
             return;
         }
@@ -151,9 +151,9 @@ static bool is_default(const struct field *f)
 
 static void close_array(struct json_level *level, struct buffer *text)
 {
-    if (level->array != NULL) {
+    if (level->array != nullptr) {
         text_add(text, "]");
-        level->array = NULL;
+        level->array = nullptr;
     }
 }
 
@@ -203,8 +203,8 @@ static void write_field(struct json_writer *w, const struct field *f,
 {
     struct json_level *level = &w->levels[w->depth - 1];
 
-    if (f->type == NULL || has_length(f->type) != (f->wire_type == 2)) {
-        if (f->type != NULL && f->wire_type == 2) {
+    if (f->type == nullptr || has_length(f->type) != (f->wire_type == 2)) {
+        if (f->type != nullptr && f->wire_type == 2) {
             write_packed(level, f, text);
         }
         return;

@@ -64,7 +64,7 @@ bool server_evict(struct client_link *l)
 {
     struct server_connection *connection = (struct server_connection *)l;
 
-    if (l == NULL) {
+    if (l == nullptr) {
         return false;
     }
     connection->server->stats.evicted++;
@@ -76,7 +76,7 @@ struct client_link *server_oldest_unauthenticated(const struct rpc_server *s,
                                                   bool of_any_port)
 {
     struct server_connection *connection;
-    struct client_link *oldest = NULL;
+    struct client_link *oldest = nullptr;
     size_t n = 0;
 
     TAILQ_FOREACH(connection, &s->main->all_unauthenticated,
@@ -90,7 +90,7 @@ struct client_link *server_oldest_unauthenticated(const struct rpc_server *s,
             UNAUTHENTICATED_BURST) {
             return &connection->client;
         }
-        if (oldest == NULL) {
+        if (oldest == nullptr) {
             oldest = &connection->client;
         }
         if (++n == UNAUTHENTICATED_SEARCHED) {
@@ -278,7 +278,7 @@ static bool close_client_for(const struct server_connection *connection)
     struct client_link *l = clients_choose_to_evict(
         &s->clients, (const struct sockaddr *)&address, &has_same_address);
 
-    if (l == NULL) {
+    if (l == nullptr) {
         return false;
     }
     /* Otherwise an address would keep closing its own connections. */
@@ -336,7 +336,7 @@ bool server_should_admit(struct rpc_call *c)
 {
     const struct rpc_server *s = c->connection->server;
     bool knows_every_caller =
-        s->interceptor == NULL || s->interceptor->is_known == NULL;
+        s->interceptor == nullptr || s->interceptor->is_known == nullptr;
 
     /* With limits_unauthenticated, a method decides, and calls
      * rpc_call_admit(). */

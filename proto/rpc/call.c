@@ -49,7 +49,7 @@ struct rpc_call *call_new(struct rpc_loop *l, const struct call_side *side)
 {
     struct rpc_call *c = TAILQ_FIRST(&l->spare_calls);
 
-    if (c != NULL) {
+    if (c != nullptr) {
         TAILQ_REMOVE(&l->spare_calls, c, link);
         l->n_spare_calls--;
     } else {
@@ -72,7 +72,7 @@ void call_free(struct rpc_call *c)
 {
     struct rpc_loop *l = c->loop;
 
-    ASSERT(c->stream.h2 == NULL);
+    ASSERT(c->stream.h2 == nullptr);
     call_set_state(c, CALL_FREE);
     timer_cancel(&c->deadline);
     buffer_release(&c->in);
@@ -92,7 +92,7 @@ void call_free_spares(struct rpc_loop *l)
 {
     struct rpc_call *c;
 
-    while ((c = TAILQ_FIRST(&l->spare_calls)) != NULL) {
+    while ((c = TAILQ_FIRST(&l->spare_calls)) != nullptr) {
         TAILQ_REMOVE(&l->spare_calls, c, link);
         destroy(c);
     }
@@ -140,7 +140,7 @@ struct arena *rpc_call_arena(struct rpc_call *c)
 
 const struct tls_session *rpc_call_tls(const struct rpc_call *c)
 {
-    return c->stream.h2 != NULL ? h2_tls(c->stream.h2) : NULL;
+    return c->stream.h2 != nullptr ? h2_tls(c->stream.h2) : nullptr;
 }
 
 /*
@@ -154,7 +154,7 @@ bool rpc_call_ignores_certificate(const struct rpc_call *c)
 {
     struct slice value;
 
-    if (c->http == NULL) {
+    if (c->http == nullptr) {
         return false;
     }
     if (rpc_call_metadata(c, "sec-fetch-site", &value)) {
@@ -168,15 +168,15 @@ const char *rpc_call_tls_name(const struct rpc_call *c)
 {
     const struct tls_session *tls = rpc_call_tls(c);
 
-    return tls != NULL && !rpc_call_ignores_certificate(c) ? tls_peer_name(tls)
-                                                           : NULL;
+    return tls != nullptr && !rpc_call_ignores_certificate(c) ? tls_peer_name(tls)
+                                                           : nullptr;
 }
 
 bool rpc_call_peer_key(const struct rpc_call *c, uint8_t hash[32])
 {
     const struct tls_session *s = rpc_call_tls(c);
 
-    return s != NULL && tls_peer_key(s, hash);
+    return s != nullptr && tls_peer_key(s, hash);
 }
 
 size_t rpc_call_queued(const struct rpc_call *c)
@@ -186,7 +186,7 @@ size_t rpc_call_queued(const struct rpc_call *c)
 
 bool rpc_call_has_space(const struct rpc_call *c, size_t bytes_max, size_t size)
 {
-    return c->stream.h2 != NULL &&
+    return c->stream.h2 != nullptr &&
            h2_stream_has_space(&c->stream, bytes_max, size);
 }
 
@@ -195,7 +195,7 @@ bool rpc_call_is_alive(struct rpc_call *c)
     uint64_t before_ms = c->checked_ms;
 
     c->checked_ms = clock_ms();
-    return c->stream.h2 != NULL && h2_is_active_since(c->stream.h2, before_ms);
+    return c->stream.h2 != nullptr && h2_is_active_since(c->stream.h2, before_ms);
 }
 
 bool rpc_call_metadata(const struct rpc_call *c, const char *name,
@@ -203,7 +203,7 @@ bool rpc_call_metadata(const struct rpc_call *c, const char *name,
 {
     struct slice wanted = slice_of_text(name);
 
-    for (struct metadata *m = c->metadata; m != NULL; m = m->next) {
+    for (struct metadata *m = c->metadata; m != nullptr; m = m->next) {
         if (slice_equal(m->name, wanted)) {
             *value = m->value;
             return true;
@@ -233,17 +233,17 @@ static uint8_t *begin_message(struct rpc_call *c, size_t message_size,
     uint8_t *out;
 
     if (call_has_ended(c) || c->stream.ended || c->stream.reset) {
-        return NULL;
+        return nullptr;
     }
-    if (size > UNCHECKED_BYTES_MAX && memory != NULL &&
+    if (size > UNCHECKED_BYTES_MAX && memory != nullptr &&
         !budget_allows(memory, size)) {
         h2_stream_reset(&c->stream, H2_ENHANCE_YOUR_CALM);
-        return NULL;
+        return nullptr;
     }
     ASSERT(message_size <= UINT32_MAX);
     out = h2_stream_reserve(&c->stream, GRPC_PREFIX_BYTES + size);
     grpc_put_prefix(out, message_size);
-    if (c->side->send_headers != NULL &&
+    if (c->side->send_headers != nullptr &&
         c->stream.headers_state == H2_HEADERS_NONE) {
         c->side->send_headers(c);
     }
@@ -258,13 +258,13 @@ uint8_t *rpc_call_reserve(struct rpc_call *c, size_t size)
 uint8_t *rpc_call_reserve_with_tail(struct rpc_call *c, size_t size,
                                     struct slice tail, struct shared *shared)
 {
-    bool is_copied = shared == NULL || tail.size <= SHARED_BYTES_MIN;
+    bool is_copied = shared == nullptr || tail.size <= SHARED_BYTES_MIN;
     uint8_t *out =
         begin_message(c, size + tail.size, is_copied ? size + tail.size : size);
 
-    if (out != NULL && !is_copied) {
+    if (out != nullptr && !is_copied) {
         h2_stream_share(&c->stream, shared, tail);
-    } else if (out != NULL && tail.size > 0) {
+    } else if (out != nullptr && tail.size > 0) {
         memcpy(out + size, tail.data, tail.size);
     }
     return out;
@@ -274,7 +274,7 @@ void call_send(struct rpc_call *c, const ProtobufCMessage *m, size_t size)
 {
     uint8_t *out = rpc_call_reserve(c, size);
 
-    if (out != NULL) {
+    if (out != nullptr) {
         protobuf_c_message_pack(m, out);
     }
 }
@@ -303,7 +303,7 @@ ProtobufCMessage *call_decode(struct rpc_call *c, struct arena *a,
     ProtobufCMessage *message;
 
     if (!message_is_safe_to_decode(c, data, size)) {
-        return NULL;
+        return nullptr;
     }
     if (a->allocator_left > DECODE_BYTES + DECODE_FACTOR * size) {
         arena_limit_allocator(a, DECODE_BYTES + DECODE_FACTOR * size);
@@ -487,11 +487,11 @@ bool message_is_safe_to_decode(struct rpc_call *c, const uint8_t *data,
         }
         f = protobuf_c_message_descriptor_get_field(stack[depth].type,
                                                     (unsigned)(tag >> 3));
-        if (f != NULL && f->type == PROTOBUF_C_TYPE_STRING &&
-            memchr(data + at, 0, length) != NULL) {
+        if (f != nullptr && f->type == PROTOBUF_C_TYPE_STRING &&
+            memchr(data + at, 0, length) != nullptr) {
             c->has_cut_string = true;
         }
-        if (f == NULL || f->type != PROTOBUF_C_TYPE_MESSAGE) {
+        if (f == nullptr || f->type != PROTOBUF_C_TYPE_MESSAGE) {
             at += length;
             continue;
         }

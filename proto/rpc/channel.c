@@ -85,11 +85,11 @@ static void end_call(struct rpc_call *c, enum grpc_code code, const char *text,
     }
     call_set_state(c, CALL_ENDING);
     timer_cancel(&c->deadline);
-    if (c->client.events->on_close != NULL) {
+    if (c->client.events->on_close != nullptr) {
         c->client.events->on_close(c, code, text, maybe_processed);
     }
     call_set_state(c, CALL_ENDED);
-    if (c->stream.h2 == NULL) {
+    if (c->stream.h2 == nullptr) {
         call_free(c);
     }
 }
@@ -128,7 +128,7 @@ size_t rpc_call_partial_bytes(const struct rpc_call *c)
 
 void rpc_call_cancel(struct rpc_call *c)
 {
-    ASSERT(c->client.channel != NULL);
+    ASSERT(c->client.channel != nullptr);
     rpc_call_abort(c, GRPC_CANCELLED, "context canceled");
 }
 
@@ -182,7 +182,7 @@ static void on_header(struct h2_stream *stream, struct slice name,
         if (c->client.grpc_status < 0) {
             c->client.grpc_status = GRPC_UNKNOWN;
         }
-    } else if (SLICE_IS(name, "grpc-message") && c->client.text == NULL) {
+    } else if (SLICE_IS(name, "grpc-message") && c->client.text == nullptr) {
         c->client.text = decode_text(c, value);
     } else if (SLICE_IS(name, "pawl-error")) {
         enum status st = find_status(value);
@@ -274,10 +274,10 @@ static void deliver(struct rpc_call *c, const uint8_t *data, size_t size)
     struct arena *scratch = &c->loop->scratch;
     ProtobufCMessage *message = call_decode(c, scratch, data, size);
 
-    if (message == NULL) {
+    if (message == nullptr) {
         abort_call(c, GRPC_INTERNAL,
                    "grpc: failed to unmarshal the received message");
-    } else if (c->client.events->on_message != NULL) {
+    } else if (c->client.events->on_message != nullptr) {
         c->client.events->on_message(c, message);
     }
     arena_reset(scratch);
@@ -285,12 +285,12 @@ static void deliver(struct rpc_call *c, const uint8_t *data, size_t size)
 
 static const char *final_text(struct rpc_call *c)
 {
-    if (c->detail != NULL) {
+    if (c->detail != nullptr) {
         return arena_printf(&c->arena, "%s: %s",
-                            c->client.text != NULL ? c->client.text : "",
+                            c->client.text != nullptr ? c->client.text : "",
                             c->detail);
     }
-    return c->client.text != NULL ? c->client.text : "";
+    return c->client.text != nullptr ? c->client.text : "";
 }
 
 /* The response is complete. */
@@ -344,7 +344,7 @@ static void report_closed(struct rpc_call *c, uint32_t error)
         end_call(c, GRPC_CANCELLED, "the channel was closed", maybe);
     } else if (error == H2_LOST) {
         bool explains =
-            c->client.channel->config.explains_loss && c->stream.loss != NULL;
+            c->client.channel->config.explains_loss && c->stream.loss != nullptr;
 
         snprintf(text, sizeof(text), "the connection was lost%s%s",
                  explains ? ": " : "", explains ? c->stream.loss : "");
@@ -392,10 +392,10 @@ static bool send_request(struct rpc_call *c, struct h2 *h2)
     uint64_t now;
 
     headers[n++] = header(":method", "POST");
-    headers[n++] = header(":scheme", h2_tls(h2) != NULL ? "https" : "http");
+    headers[n++] = header(":scheme", h2_tls(h2) != nullptr ? "https" : "http");
     headers[n++] = header(":path", c->client.path);
     headers[n++] = header(
-        ":authority", url_socket_path(address) == NULL ? address : "localhost");
+        ":authority", url_socket_path(address) == nullptr ? address : "localhost");
     headers[n++] = header("te", "trailers");
     headers[n++] = header("content-type", "application/grpc");
     if (c->deadline_ms != 0) {
@@ -424,7 +424,7 @@ static void wait_in(struct rpc_channel *ch, struct rpc_call *c)
 
 static void report_state(struct rpc_channel *ch, bool up, const char *reason)
 {
-    if (ch->config.on_state != NULL) {
+    if (ch->config.on_state != nullptr) {
         ch->config.on_state(ch->config.context, up, reason);
     }
 }
@@ -432,7 +432,7 @@ static void report_state(struct rpc_channel *ch, bool up, const char *reason)
 static void forget_addresses(struct rpc_channel *ch)
 {
     free(ch->addresses);
-    ch->addresses = ch->next = NULL;
+    ch->addresses = ch->next = nullptr;
 }
 
 /* Fail the calls that wait for this attempt to connect, or an earlier one. */
@@ -441,7 +441,7 @@ static void fail_waiting(struct rpc_channel *ch, uint64_t attempt,
 {
     struct rpc_call *c;
 
-    while ((c = TAILQ_FIRST(&ch->waiting)) != NULL &&
+    while ((c = TAILQ_FIRST(&ch->waiting)) != nullptr &&
            c->client.attempt <= attempt) {
         end_call(c, ch->freeing ? GRPC_CANCELLED : GRPC_UNAVAILABLE, reason,
                  false);
@@ -454,13 +454,13 @@ static void fail_attempt(struct rpc_channel *ch, const char *reason)
     uint64_t attempt = ch->attempt++;
     char text[256];
 
-    if (ch->unresolved && !ch->up && ch->addresses != NULL) {
+    if (ch->unresolved && !ch->up && ch->addresses != nullptr) {
         snprintf(text, sizeof(text),
                  "%s at %s (last known address; DNS is failing or slow)",
                  reason, ch->addresses);
         reason = text;
     }
-    ch->current = NULL;
+    ch->current = nullptr;
     ch->up = false;
     forget_addresses(ch);
     report_state(ch, false, reason);
@@ -482,7 +482,7 @@ static void on_fail(struct timer *t)
     const char *known = dns_cache_find(ch->loop->dns_cache, ch->config.address);
 
     resolve_cancel(&ch->lookup); /* stop waiting; the lookup itself continues */
-    if (ch->resolving && known != NULL) {
+    if (ch->resolving && known != nullptr) {
         ch->unresolved = true;
         use_addresses(ch, known);
         return;
@@ -504,7 +504,7 @@ static void fail_soon(struct rpc_channel *ch, uint64_t wait_ms)
 /* Stop using the current connection for new calls; its open calls continue. */
 static void retire(struct rpc_channel *ch, const char *reason)
 {
-    ch->current = NULL;
+    ch->current = nullptr;
     ch->up = false;
     report_state(ch, false, reason);
 }
@@ -518,10 +518,10 @@ static void on_up(struct h2 *h2)
         return;
     }
     ch->has_peer_key =
-        h2_tls(h2) != NULL && tls_peer_key(h2_tls(h2), ch->peer_key);
+        h2_tls(h2) != nullptr && tls_peer_key(h2_tls(h2), ch->peer_key);
     if (!ch->up) {
         ch->up = true;
-        report_state(ch, true, NULL);
+        report_state(ch, true, nullptr);
     }
     pump(ch);
 }
@@ -555,7 +555,7 @@ static void on_lost(struct h2 *h2, const char *reason)
     if (!current) {
         return;
     }
-    ch->current = NULL;
+    ch->current = nullptr;
     ch->has_unknown_ca = tls_has_unknown_ca(h2_tls(h2));
     if (ch->up || !try_next_address(ch)) {
         fail_attempt(ch, reason);
@@ -606,7 +606,7 @@ static bool try_next_address(struct rpc_channel *ch)
 {
     const char *address;
 
-    while ((address = strsep(&ch->next, " ")) != NULL) {
+    while ((address = strsep(&ch->next, " ")) != nullptr) {
         evutil_socket_t fd;
         int error = net_connect_numeric(address, &fd);
 
@@ -631,11 +631,11 @@ static char *rotate(const struct rpc_channel *ch, const char *addresses)
     const char *untried = dns_cache_find(ch->loop->untried, ch->config.address);
     size_t first_bytes; /* length of the first address in untried */
 
-    if (untried == NULL) {
+    if (untried == nullptr) {
         return mem_strdup(addresses);
     }
     first_bytes = strcspn(untried, " ");
-    for (const char *space = strchr(addresses, ' '); space != NULL;
+    for (const char *space = strchr(addresses, ' '); space != nullptr;
          space = strchr(space + 1, ' ')) {
         const char *rest = space + 1;
 
@@ -664,7 +664,7 @@ static void on_resolved(struct resolve_waiter *w, bool resolved)
     const char *known = dns_cache_find(ch->loop->dns_cache, ch->config.address);
 
     timer_cancel(&ch->fail);
-    if (known != NULL) {
+    if (known != nullptr) {
         ch->unresolved = !resolved;
         use_addresses(ch, known);
     } else {
@@ -683,7 +683,7 @@ static void look_up(struct rpc_channel *ch)
         snprintf(ch->fail_reason, sizeof(ch->fail_reason),
                  "cannot start the DNS lookup");
         fail_soon(ch, 0);
-    } else if (dns_cache_find(l->dns_cache, ch->config.address) != NULL) {
+    } else if (dns_cache_find(l->dns_cache, ch->config.address) != nullptr) {
         timer_set(l->h2.base, &ch->fail,
                   ch->lookup.started_ms + KNOWN_ADDRESS_MS);
     } else if (ch->config.connect_timeout_ms > 0) {
@@ -696,7 +696,7 @@ static void connect_if_needed(struct rpc_channel *ch)
     struct addrinfo *ai;
     int error;
 
-    if (ch->freeing || ch->current != NULL || ch->resolving ||
+    if (ch->freeing || ch->current != nullptr || ch->resolving ||
         ch->fail.is_set) {
         return; /* connecting already, or a failure is still to be reported */
     }
@@ -718,7 +718,7 @@ static void pump(struct rpc_channel *ch)
 {
     struct rpc_call *c;
 
-    while (ch->up && !ch->freeing && (c = TAILQ_FIRST(&ch->waiting)) != NULL &&
+    while (ch->up && !ch->freeing && (c = TAILQ_FIRST(&ch->waiting)) != nullptr &&
            h2_can_open_stream(ch->current->h2)) {
         if (send_request(c, ch->current->h2)) {
             TAILQ_REMOVE(&ch->waiting, c, link);
@@ -753,15 +753,15 @@ void rpc_channel_free(struct rpc_channel *ch)
 {
     struct channel_connection *connection;
 
-    if (ch == NULL) {
+    if (ch == nullptr) {
         return;
     }
-    if (ch->next != NULL) {
+    if (ch->next != nullptr) {
         dns_cache_set(ch->loop->untried, ch->config.address, ch->next);
     }
     ch->freeing = true;
     ch->up = false;
-    while ((connection = LIST_FIRST(&ch->connections)) != NULL) {
+    while ((connection = LIST_FIRST(&ch->connections)) != nullptr) {
         h2_free(connection->h2);
         LIST_REMOVE(connection, link);
         free(connection);
@@ -794,7 +794,7 @@ bool rpc_channel_peer_key(const struct rpc_channel *ch, uint8_t hash[32])
 
 uint64_t rpc_channel_idle_ms(const struct rpc_channel *ch)
 {
-    return ch->current != NULL ? h2_idle_ms(ch->current->h2) : 0;
+    return ch->current != nullptr ? h2_idle_ms(ch->current->h2) : 0;
 }
 
 uint64_t rpc_channel_round_trip_us(struct rpc_channel *ch)
@@ -880,8 +880,8 @@ struct rpc_call *rpc_call_start(struct rpc_channel *ch, const char *path,
 
 void rpc_call_half_close(struct rpc_call *c)
 {
-    ASSERT(c->client.channel != NULL);
+    ASSERT(c->client.channel != nullptr);
     if (!call_has_ended(c)) {
-        h2_stream_end(&c->stream, NULL, 0);
+        h2_stream_end(&c->stream, nullptr, 0);
     }
 }

@@ -52,7 +52,7 @@ static struct user *add_user(struct clients *cs, const char *name)
     struct user *u;
 
     HASH_FIND_STR(cs->by_user, name, u);
-    if (u == NULL) {
+    if (u == nullptr) {
         char *level = mem_printf("user %s", name);
 
         u = mem_alloc(1, sizeof(*u));
@@ -78,7 +78,7 @@ static struct user_address *add_user_address(struct user *u,
 {
     struct user_address *a = find_user_address(u, c);
 
-    if (a == NULL) {
+    if (a == nullptr) {
         a = mem_alloc(1, sizeof(*a));
         a->client = c;
         a->user = u;
@@ -94,11 +94,11 @@ static void clear_user(struct clients *cs, struct client_link *l)
     struct user_address *a = l->user;
     struct user *u;
 
-    if (a == NULL) {
+    if (a == nullptr) {
         return;
     }
     u = a->user;
-    l->user = NULL;
+    l->user = nullptr;
     TAILQ_REMOVE(&a->links, l, user_link);
     if (--a->n == 0) {
         HASH_DEL(u->addresses, a);
@@ -118,7 +118,7 @@ void clients_set_user(struct clients *cs, struct client_link *l,
 {
     struct user_address *a = l->user;
 
-    if (a != NULL && strcmp(a->user->name, name) == 0) {
+    if (a != nullptr && strcmp(a->user->name, name) == 0) {
         return;
     }
     /*
@@ -139,7 +139,7 @@ static const struct user *majority_user(const struct clients *cs)
 {
     const struct user *u = cs->by_user;
 
-    while (u != NULL && 2 * u->n <= cs->n) {
+    while (u != nullptr && 2 * u->n <= cs->n) {
         u = u->hh.next;
     }
     return u;
@@ -153,7 +153,7 @@ static struct user_address *largest_address(const struct user *u,
 {
     struct user_address *best = u->addresses;
 
-    for (struct user_address *a = best; a != NULL; a = a->hh.next) {
+    for (struct user_address *a = best; a != nullptr; a = a->hh.next) {
         if (by_memory ? a->memory->used > best->memory->used : a->n > best->n) {
             best = a;
         }
@@ -197,7 +197,7 @@ static struct client *hold_client(struct clients *cs,
 {
     struct client *c = find(cs, address);
 
-    if (c == NULL) {
+    if (c == nullptr) {
         c = mem_alloc(1, sizeof(*c));
         c->address = key_of(address);
         if (IN6_IS_ADDR_UNSPECIFIED(&c->address)) {
@@ -238,7 +238,7 @@ void clients_add(struct clients *cs, struct client_link *l,
     struct client *c = hold_client(cs, address);
 
     l->client = c;
-    l->memory = budget_open(c->memory, NULL);
+    l->memory = budget_open(c->memory, nullptr);
     l->idle = true;
     l->idle_since_ms = clock_ms();
     TAILQ_INSERT_TAIL(&c->idle, l, link);
@@ -265,7 +265,7 @@ void clients_move(struct clients *from, struct clients *to,
     struct sockaddr_in6 address = clients_address(l);
     struct client *c = hold_client(to, (const struct sockaddr *)&address);
 
-    ASSERT(!l->idle && l->user == NULL);
+    ASSERT(!l->idle && l->user == nullptr);
     budget_move(l->memory, c->memory);
     unlink_connection(l);
     drop_client(from, l->client);
@@ -301,7 +301,7 @@ void clients_set_idle(struct client_link *l, bool idle)
 static struct client *largest(const struct clients *cs, size_t n,
                               bool with_idle)
 {
-    struct client *best = NULL, *c, *next;
+    struct client *best = nullptr, *c, *next;
 
     HASH_ITER(hh, cs->by_address, c, next)
     {
@@ -318,7 +318,7 @@ struct client_link *clients_longest_idle(const struct clients *cs)
 {
     struct client *c = largest(cs, 0, true);
 
-    return c != NULL ? TAILQ_FIRST(&c->idle) : NULL;
+    return c != nullptr ? TAILQ_FIRST(&c->idle) : nullptr;
 }
 
 struct client_link *clients_choose_to_evict(const struct clients *cs,
@@ -326,12 +326,12 @@ struct client_link *clients_choose_to_evict(const struct clients *cs,
                                             bool *own)
 {
     struct client *new_client = find(cs, new_address);
-    size_t n = new_client != NULL ? new_client->n : 0;
+    size_t n = new_client != nullptr ? new_client->n : 0;
     struct client *c = largest(cs, n, true);
     const struct user *u = majority_user(cs);
 
     *own = false;
-    if (c != NULL) {
+    if (c != nullptr) {
         return TAILQ_FIRST(&c->idle);
     }
     /*
@@ -339,19 +339,19 @@ struct client_link *clients_choose_to_evict(const struct clients *cs,
      * new_address will have.
      */
     c = largest(cs, n + 1, false);
-    if (c == NULL && new_client != NULL && !TAILQ_EMPTY(&new_client->idle)) {
+    if (c == nullptr && new_client != nullptr && !TAILQ_EMPTY(&new_client->idle)) {
         *own = true;
         return TAILQ_FIRST(&new_client->idle);
     }
-    if (u != NULL && find_user_address(u, new_client) == NULL) {
+    if (u != nullptr && find_user_address(u, new_client) == nullptr) {
         return TAILQ_LAST(&largest_address(u, false)->links, link_list);
     }
-    return c != NULL ? TAILQ_LAST(&c->busy, link_list) : NULL;
+    return c != nullptr ? TAILQ_LAST(&c->busy, link_list) : nullptr;
 }
 
 size_t clients_owner_bytes(const struct client_link *l)
 {
-    return l->user != NULL ? l->user->user->memory->used
+    return l->user != nullptr ? l->user->user->memory->used
                            : l->client->memory->used;
 }
 
@@ -373,10 +373,10 @@ size_t clients_largest(const struct clients *cs, char *name)
     const struct client *c = largest(cs, 0, false);
     const struct user *u = majority_user(cs);
 
-    if (c == NULL) {
+    if (c == nullptr) {
         return 0;
     }
-    if (u != NULL && u->n >= c->n) {
+    if (u != nullptr && u->n >= c->n) {
         format_user(largest_address(u, false), name);
         return u->n;
     }
@@ -388,13 +388,13 @@ size_t clients_largest_memory(const struct clients *cs, char *name)
 {
     size_t most = 0;
 
-    for (const struct client *c = cs->by_address; c != NULL; c = c->hh.next) {
+    for (const struct client *c = cs->by_address; c != nullptr; c = c->hh.next) {
         if (c->memory->used > most) {
             most = c->memory->used;
             snprintf(name, CLIENT_NAME_BYTES, "%s", c->name);
         }
     }
-    for (const struct user *u = cs->by_user; u != NULL; u = u->hh.next) {
+    for (const struct user *u = cs->by_user; u != nullptr; u = u->hh.next) {
         if (u->memory->used > most) {
             most = u->memory->used;
             format_user(largest_address(u, true), name);
@@ -405,7 +405,7 @@ size_t clients_largest_memory(const struct clients *cs, char *name)
 
 size_t clients_memory(const struct client_link *l, char *name)
 {
-    if (l->user != NULL) {
+    if (l->user != nullptr) {
         format_user(l->user, name);
     } else {
         snprintf(name, CLIENT_NAME_BYTES, "%s", l->client->name);

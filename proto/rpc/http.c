@@ -46,9 +46,9 @@ static void send_headers(struct rpc_call *c, int status,
                          const struct rpc_http_header *headers, size_t n)
 {
     struct h2_header all[HEADERS_MAX];
-    const char *outcome = status >= 400 ? call_outcome_text(c->outcome) : NULL;
+    const char *outcome = status >= 400 ? call_outcome_text(c->outcome) : nullptr;
 
-    ASSERT(n + (c->reply_name != NULL) + (outcome != NULL) < HEADERS_MAX);
+    ASSERT(n + (c->reply_name != nullptr) + (outcome != nullptr) < HEADERS_MAX);
     ASSERT(status >= 100 && status <= 999);
     all[0] =
         (struct h2_header){SLICE_LITERAL(":status"),
@@ -58,13 +58,13 @@ static void send_headers(struct rpc_call *c, int status,
                                         keep_text(c, headers[i].value)};
     }
     /* Metadata gets the prefix that etcd's JSON API uses. */
-    if (c->reply_name != NULL) {
+    if (c->reply_name != nullptr) {
         all[++n] = (struct h2_header){
             slice_of_text(
                 arena_printf(&c->arena, "grpc-metadata-%s", c->reply_name)),
             slice_of_text(c->reply_value)};
     }
-    if (outcome != NULL) {
+    if (outcome != nullptr) {
         all[++n] =
             (struct h2_header){SLICE_LITERAL("grpc-metadata-pawl-outcome"),
                                slice_of_text(outcome)};
@@ -78,16 +78,16 @@ void rpc_http_respond(struct rpc_call *c, int status,
 {
     /* The call of a method gets its response only from on_finish(). */
     ASSERT(c->state == CALL_NEW || call_has_ended(c));
-    server_call_end(c, END_WITHOUT_STATUS, GRPC_OK, NULL);
-    c->stream.translate = NULL;
-    if (c->stream.h2 == NULL || c->stream.headers_state != H2_HEADERS_NONE) {
+    server_call_end(c, END_WITHOUT_STATUS, GRPC_OK, nullptr);
+    c->stream.translate = nullptr;
+    if (c->stream.h2 == nullptr || c->stream.headers_state != H2_HEADERS_NONE) {
         return; /* the client has disconnected */
     }
     send_headers(c, status, headers, n);
     if (size > 0) {
         memcpy(h2_stream_reserve(&c->stream, size), body, size);
     }
-    h2_stream_end(&c->stream, NULL, 0);
+    h2_stream_end(&c->stream, nullptr, 0);
 }
 
 static size_t translate(struct h2_stream *s, uint8_t *text, size_t size,
@@ -107,7 +107,7 @@ void rpc_http_start(struct rpc_call *c, const struct rpc_http_header *headers,
 
 void rpc_http_end(struct rpc_call *c)
 {
-    h2_stream_end(&c->stream, NULL, 0);
+    h2_stream_end(&c->stream, nullptr, 0);
 }
 
 bool rpc_http_peek(const struct rpc_call *c, struct slice *head,
@@ -122,7 +122,7 @@ bool rpc_http_peek(const struct rpc_call *c, struct slice *head,
     grpc_get_prefix(s->out.data + s->out_start, &flag, &head->size);
     head->data = s->out.data + s->out_start + GRPC_PREFIX_BYTES;
     *tail = (struct slice){};
-    if (s->parts != NULL && s->parts->before < GRPC_PREFIX_BYTES + head->size) {
+    if (s->parts != nullptr && s->parts->before < GRPC_PREFIX_BYTES + head->size) {
         *tail = s->parts->bytes;
         head->size -= tail->size;
     }
@@ -153,7 +153,7 @@ void rpc_http_yield(struct rpc_call *c)
 
 const struct rpc_method *rpc_http_called(const struct rpc_call *c)
 {
-    return c->entry != NULL ? c->entry->method : NULL;
+    return c->entry != nullptr ? c->entry->method : nullptr;
 }
 
 void rpc_http_message(struct rpc_call *c, uint8_t *message, size_t size)

@@ -17,7 +17,7 @@ struct method_entry *server_find_method(const struct rpc_server *s,
 
 bool server_knows_service(const struct rpc_server *s, struct slice prefix)
 {
-    for (const struct method_entry *e = s->methods; e != NULL; e = e->hh.next) {
+    for (const struct method_entry *e = s->methods; e != nullptr; e = e->hh.next) {
         const char *path = e->method->path;
 
         if (strlen(path) > prefix.size &&
@@ -35,7 +35,7 @@ void rpc_server_add(struct rpc_server *s, const struct rpc_method *methods,
         struct slice path = slice_of_text(methods[i].path);
         struct method_entry *e = mem_alloc(1, sizeof(*e));
 
-        ASSERT(server_find_method(s, path) == NULL);
+        ASSERT(server_find_method(s, path) == nullptr);
         e->method = &methods[i];
         e->service = service;
         HASH_ADD_KEYPTR(hh, s->methods, path.data, (unsigned)path.size, e);
@@ -48,7 +48,7 @@ void rpc_server_each_method(const struct rpc_server *s,
                                          const struct rpc_method_stats *stats),
                             void *context)
 {
-    for (const struct method_entry *e = s->methods; e != NULL; e = e->hh.next) {
+    for (const struct method_entry *e = s->methods; e != nullptr; e = e->hh.next) {
         each(context, e->method, &e->stats);
     }
 }
@@ -58,7 +58,7 @@ void server_free_methods(struct rpc_server *s)
     struct method_entry *e = s->methods, *next;
 
     HASH_CLEAR(hh, s->methods);
-    for (; e != NULL; e = next) {
+    for (; e != nullptr; e = next) {
         next = e->hh.next;
         free(e);
     }

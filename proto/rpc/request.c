@@ -30,7 +30,7 @@ static bool may_pass(struct rpc_call *c, const ProtobufCMessage *m)
 {
     const struct rpc_server *s = c->connection->server;
 
-    return s->interceptor == NULL ||
+    return s->interceptor == nullptr ||
            s->interceptor->decide(s->interceptor_context, c, m) == RPC_PASS;
 }
 
@@ -39,7 +39,7 @@ bool rpc_call_may_decode(struct rpc_call *c, size_t size)
     const struct rpc_server *s = c->connection->server;
 
     if (size > SMALL_MESSAGE_BYTES && c->connection->is_unauthenticated &&
-        s->interceptor != NULL && s->interceptor->check_credentials != NULL) {
+        s->interceptor != nullptr && s->interceptor->check_credentials != nullptr) {
         s->interceptor->check_credentials(s->interceptor_context, c);
     }
     return !call_has_ended(c);
@@ -50,7 +50,7 @@ void rpc_call_pass(struct rpc_call *c)
     const struct rpc_method *m = c->entry->method;
 
     call_set_state(c, CALL_HANDLING);
-    if (m->on_message != NULL) {
+    if (m->on_message != nullptr) {
         m->on_message(c, c->request);
     }
 }
@@ -89,10 +89,10 @@ static void add_metadata(struct rpc_call *c, struct slice name,
         m->value = arena_copy_slice(&c->arena, value);
     } else {
         const uint8_t *comma =
-            value.size > 0 ? memchr(value.data, ',', value.size) : NULL;
+            value.size > 0 ? memchr(value.data, ',', value.size) : nullptr;
         uint8_t *raw = arena_alloc(&c->arena, value.size + 3);
 
-        if (comma != NULL) {
+        if (comma != nullptr) {
             value.size = (size_t)(comma - value.data);
         }
         m->value.data = raw;
@@ -110,7 +110,7 @@ static void add_metadata(struct rpc_call *c, struct slice name,
 static void set_path(struct rpc_call *c, struct slice path)
 {
     c->entry = server_find_method(c->connection->server, path);
-    if (c->entry == NULL) {
+    if (c->entry == nullptr) {
         c->path = arena_copy_slice(&c->arena, path);
     }
 }
@@ -127,7 +127,7 @@ static void set_content_type(struct rpc_call *c, struct slice value)
         return;
     }
     end = memchr(value.data, ';', value.size);
-    if (end != NULL) {
+    if (end != nullptr) {
         value.size = (size_t)(end - value.data);
     }
     c->content_type =
@@ -205,7 +205,7 @@ static void on_header(struct h2_stream *stream, struct slice name,
 {
     struct rpc_call *c = call_of(stream);
 
-    if (c->http != NULL) {
+    if (c->http != nullptr) {
         add_http_header(c, name, value);
         return;
     }
@@ -272,7 +272,7 @@ static void reject_path(struct rpc_call *c)
         return;
     }
     path = keep_text(c, c->path);
-    if (c->connection->server->starting != NULL) {
+    if (c->connection->server->starting != nullptr) {
         abort_with(c, ST_STARTING, c->connection->server->starting(c));
         return;
     }
@@ -308,7 +308,7 @@ static bool reject_headers(struct rpc_call *c)
         c->bad_status = 415;
         rpc_call_abort(c, GRPC_INVALID_ARGUMENT,
                        "invalid gRPC request content-type \"\"");
-    } else if (c->entry == NULL) {
+    } else if (c->entry == nullptr) {
         reject_path(c);
     } else if (c->encoding.size > 0 && !SLICE_IS(c->encoding, "gzip")) {
         rpc_call_set_metadata(c, "grpc-accept-encoding", "gzip");
@@ -341,9 +341,9 @@ static void open_call(struct rpc_call *c)
     if (server_should_admit(c) && !server_admit(c)) {
         rpc_call_abort(c, GRPC_UNAVAILABLE,
                        "pawl: too many client connections");
-    } else if (m->client_streams && may_pass(c, NULL)) {
+    } else if (m->client_streams && may_pass(c, nullptr)) {
         call_set_state(c, CALL_HANDLING);
-        if (m->on_open != NULL) {
+        if (m->on_open != nullptr) {
             m->on_open(c);
         }
     }
@@ -352,10 +352,10 @@ static void open_call(struct rpc_call *c)
 bool rpc_http_call(struct rpc_call *c, const char *method)
 {
     c->entry = server_find_method(c->connection->server, slice_of_text(method));
-    if (c->entry != NULL) {
+    if (c->entry != nullptr) {
         open_call(c);
     }
-    return c->entry != NULL;
+    return c->entry != nullptr;
 }
 
 static void respond_with_text(struct rpc_call *c, int status, const char *text)
@@ -370,7 +370,7 @@ static void on_headers(struct h2_stream *stream, bool trailers)
 {
     struct rpc_call *c = call_of(stream);
 
-    if (c->http != NULL) {
+    if (c->http != nullptr) {
         if (c->stream.headers_too_large > 0) {
             respond_with_text(c, 431, "the request headers are too large\n");
         } else if (c->bad_status != 0) {
@@ -401,7 +401,7 @@ static void on_data(struct h2_stream *stream, const uint8_t *data, size_t size)
     if (call_has_ended(c)) {
         return;
     }
-    if (c->http != NULL) {
+    if (c->http != nullptr) {
         c->http->on_data(c, data, size);
     } else {
         call_receive(c, data, size);
@@ -431,7 +431,7 @@ static ProtobufCMessage *decode(struct rpc_call *c, struct arena *arena,
     ProtobufCMessage *message;
 
     if (!rpc_call_may_decode(c, size)) {
-        return NULL;
+        return nullptr;
     }
     if (c->connection->is_unauthenticated &&
         c->connection->server->limits.limits_unauthenticated) {
@@ -439,7 +439,7 @@ static ProtobufCMessage *decode(struct rpc_call *c, struct arena *arena,
     }
     arena_limit_allocator(arena, available + DECODE_FACTOR * size);
     message = call_decode(c, arena, data, size);
-    if (message == NULL && arena->was_rejected && available < DECODE_BYTES) {
+    if (message == nullptr && arena->was_rejected && available < DECODE_BYTES) {
         abort_with(c, ST_CLIENT_LIMIT_EXCEEDED, rpc_call_report_over_share(c));
     } else if (c->is_too_deep) {
         rpc_call_set_detail(
@@ -447,7 +447,7 @@ static ProtobufCMessage *decode(struct rpc_call *c, struct arena *arena,
                             "transactions may be nested at most %d levels deep",
                             NESTED_TXNS_MAX));
         abort_with(c, ST_TOO_MANY_OPS, status_text(ST_TOO_MANY_OPS));
-    } else if (message == NULL) {
+    } else if (message == nullptr) {
         fail_unmarshal(c);
     }
     return message;
@@ -460,7 +460,7 @@ static void deliver(struct rpc_call *c, const uint8_t *data, size_t size)
     ProtobufCMessage *message;
 
     if (!m->client_streams) {
-        if (c->request != NULL) {
+        if (c->request != nullptr) {
             rpc_call_abort(c, GRPC_INTERNAL,
                            "cardinality violation: received multiple request "
                            "messages for non-client-streaming RPC");
@@ -482,7 +482,7 @@ static void deliver(struct rpc_call *c, const uint8_t *data, size_t size)
     }
     c->n_sweeps = 0;
     message = decode(c, scratch, data, size);
-    if (message != NULL && may_pass(c, message) && m->on_message != NULL) {
+    if (message != nullptr && may_pass(c, message) && m->on_message != nullptr) {
         m->on_message(c, message);
     }
     arena_reset(scratch);
@@ -496,10 +496,10 @@ static void half_close(struct rpc_call *c)
     if (c->in.size > 0) {
         rpc_call_abort(c, GRPC_INTERNAL, "unexpected EOF");
     } else if (m->client_streams) {
-        if (m->on_half_close != NULL) {
+        if (m->on_half_close != nullptr) {
             m->on_half_close(c);
         }
-    } else if (c->request == NULL) {
+    } else if (c->request == nullptr) {
         rpc_call_abort(
             c, GRPC_INTERNAL,
             "cardinality violation: received no request message from "
@@ -528,7 +528,7 @@ static void on_end(struct h2_stream *stream)
     if (call_has_ended(c)) {
         return;
     }
-    if (c->http != NULL) {
+    if (c->http != nullptr) {
         c->http->on_end(c);
     } else {
         half_close(c);
@@ -612,12 +612,12 @@ static struct h2_stream *on_request(struct h2 *h2)
     struct rpc_call *c;
 
     if (!h2_is_http1(h2) && server_rejects_at_once(connection)) {
-        return NULL;
+        return nullptr;
     }
     c = call_new(s->loop, &side);
     call_set_state(c, CALL_NEW);
     c->connection = connection;
-    c->http = h2_is_http1(h2) ? s->http : NULL;
+    c->http = h2_is_http1(h2) ? s->http : nullptr;
     c->message_bytes_max =
         connection->is_unauthenticated && s->limits.limits_unauthenticated
             ? RPC_UNAUTHENTICATED_MESSAGE_BYTES
@@ -643,13 +643,13 @@ static void on_closed(struct h2_stream *stream, uint32_t error)
     struct rpc_call *c = call_of(stream);
 
     (void)error;
-    server_call_end(c, END_WITHOUT_STATUS, GRPC_CANCELLED, NULL);
-    if (c->http_state != NULL) {
+    server_call_end(c, END_WITHOUT_STATUS, GRPC_CANCELLED, nullptr);
+    if (c->http_state != nullptr) {
         c->http->on_close(c);
     }
     budget_set_charge(c->connection->client.memory, &c->charged, 0);
-    arena_charge_to(&c->arena, NULL);
-    buffer_charge_to(&c->in, NULL);
+    arena_charge_to(&c->arena, nullptr);
+    buffer_charge_to(&c->in, nullptr);
     c->connection->server->n_unauthenticated_calls -=
         c->connection->is_unauthenticated;
     if (--c->connection->n_calls == 0) {
@@ -663,7 +663,7 @@ static void on_sent(struct h2_stream *stream)
 {
     struct rpc_call *c = call_of(stream);
 
-    if (c->state == CALL_HANDLING && c->entry->method->on_sent != NULL) {
+    if (c->state == CALL_HANDLING && c->entry->method->on_sent != nullptr) {
         c->entry->method->on_sent(c);
     }
 }
@@ -715,5 +715,5 @@ const ProtobufCMessage *rpc_call_request(const struct rpc_call *c)
 
 const struct rpc_method *rpc_call_method(const struct rpc_call *c)
 {
-    return c->entry != NULL ? c->entry->method : NULL;
+    return c->entry != nullptr ? c->entry->method : nullptr;
 }

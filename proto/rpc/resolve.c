@@ -41,7 +41,7 @@ static void on_lookup(void *context, int error, struct addrinfo *result)
         free(found);
         net_free(result);
     }
-    while ((w = LIST_FIRST(&r->waiters)) != NULL) {
+    while ((w = LIST_FIRST(&r->waiters)) != nullptr) {
         resolve_cancel(w);
         w->done(w, error == 0);
     }
@@ -67,9 +67,9 @@ static struct resolution *find_or_start(struct rpc_loop *l, const char *name)
     r->name = mem_strdup(name);
     r->started_ms = clock_ms();
     r->lookup = lookup_start(l->h2.base, name, on_lookup, r);
-    if (r->lookup == NULL) {
+    if (r->lookup == nullptr) {
         resolution_free(r);
-        return NULL;
+        return nullptr;
     }
     LIST_INSERT_HEAD(&l->resolutions, r, link);
     return r;
@@ -81,12 +81,12 @@ bool resolve_wait(struct rpc_loop *l, const char *name,
     struct resolution *r = find_or_start(l, name);
 
     ASSERT(!w->is_waiting);
-    if (r != NULL) {
+    if (r != nullptr) {
         w->is_waiting = true;
         w->started_ms = r->started_ms;
         LIST_INSERT_HEAD(&r->waiters, w, link);
     }
-    return r != NULL;
+    return r != nullptr;
 }
 
 void resolve_cancel(struct resolve_waiter *w)
@@ -101,7 +101,7 @@ void resolve_release(struct rpc_loop *l)
 {
     struct resolution *r;
 
-    while ((r = LIST_FIRST(&l->resolutions)) != NULL) {
+    while ((r = LIST_FIRST(&l->resolutions)) != nullptr) {
         LIST_REMOVE(r, link);
         lookup_cancel(r->lookup);
         resolution_free(r);

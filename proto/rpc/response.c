@@ -29,7 +29,7 @@ static struct slice status_digits(enum grpc_code code)
 static size_t add_text(struct rpc_call *c, struct h2_header *trailer,
                        struct slice name, const char *text)
 {
-    size_t size = text != NULL ? strnlen(text, TEXT_BYTES_MAX) : 0;
+    size_t size = text != nullptr ? strnlen(text, TEXT_BYTES_MAX) : 0;
     char *encoded;
 
     if (size == 0) {
@@ -45,7 +45,7 @@ const char *server_call_detail(const struct rpc_call *c, enum grpc_code code)
 {
     const struct rpc_server *s = c->connection->server;
 
-    return c->detail == NULL && code == GRPC_UNAVAILABLE && s->detail != NULL
+    return c->detail == nullptr && code == GRPC_UNAVAILABLE && s->detail != nullptr
                ? s->detail(s->detail_context)
                : c->detail;
 }
@@ -60,7 +60,7 @@ static size_t make_trailers(struct rpc_call *c, struct h2_header *trailers,
     const struct rpc_server *s = c->connection->server;
     size_t n = 1;
 
-    if (code == GRPC_UNAVAILABLE && s->unavailable_text != NULL) {
+    if (code == GRPC_UNAVAILABLE && s->unavailable_text != nullptr) {
         text = s->unavailable_text(c, c->status, c->outcome, text);
     }
     trailers[0] =
@@ -103,7 +103,7 @@ static size_t make_headers(const struct rpc_call *c, struct h2_header *headers)
                                     c->content_type.size > 0
                                         ? c->content_type
                                         : SLICE_LITERAL("application/grpc")};
-    if (c->reply_name == NULL) {
+    if (c->reply_name == nullptr) {
         return 2;
     }
     headers[2] = (struct h2_header){slice_of_text(c->reply_name),
@@ -122,7 +122,7 @@ void server_call_send_headers(struct rpc_call *c)
 {
     struct h2_header headers[HEADERS_MAX];
 
-    if (c->http != NULL) {
+    if (c->http != nullptr) {
         c->http->on_start(c);
         return;
     }
@@ -131,7 +131,7 @@ void server_call_send_headers(struct rpc_call *c)
 
 void rpc_call_ping_idle(struct rpc_call *c)
 {
-    if (c->http == NULL && c->connection != NULL && !call_has_ended(c) &&
+    if (c->http == nullptr && c->connection != nullptr && !call_has_ended(c) &&
         c->stream.headers_state == H2_HEADERS_NONE) {
         server_call_send_headers(c);
     }
@@ -182,7 +182,7 @@ static void count_end(struct rpc_call *c, enum grpc_code code)
     us = clock_us() - c->started_us;
     c->entry->stats.ended[gave_up ? GRPC_CANCELLED : code]++;
     count_time(&c->entry->stats, us);
-    if (s->on_slow != NULL && us / 1000 > s->slow_ms && !m->client_streams &&
+    if (s->on_slow != nullptr && us / 1000 > s->slow_ms && !m->client_streams &&
         !m->server_streams) {
         s->on_slow(s->slow_context, c, code, us / 1000);
     }
@@ -194,7 +194,7 @@ static void send_status(struct rpc_call *c, enum grpc_code code,
 {
     struct h2_header trailers[H2_TRAILERS_MAX];
 
-    if (c->http != NULL) {
+    if (c->http != nullptr) {
         c->http->on_finish(c, code, text);
     } else if (c->stream.headers_state == H2_HEADERS_NONE) {
         send_trailers_only(c, code, text);
@@ -215,14 +215,14 @@ void server_call_end(struct rpc_call *c, enum call_ending ending,
         return;
     }
     s = c->connection->server;
-    text = text != NULL ? text : "";
+    text = text != nullptr ? text : "";
     call_set_state(c, CALL_ENDING);
     if (before != CALL_NEW) {
         count_end(c, code);
     }
-    if (c->caller != NULL) {
+    if (c->caller != nullptr) {
         s->interceptor->on_end(s->interceptor_context, c, code, text);
-        c->caller = NULL;
+        c->caller = nullptr;
     }
     if (ending != END_WITHOUT_STATUS) {
         if (before != CALL_HANDLING) {
@@ -231,7 +231,7 @@ void server_call_end(struct rpc_call *c, enum call_ending ending,
         send_status(c, code, text);
     }
     if (before == CALL_HANDLING && ending != END_BY_HANDLER &&
-        c->entry->method->on_close != NULL) {
+        c->entry->method->on_close != nullptr) {
         c->entry->method->on_close(c);
     }
     call_set_state(c, CALL_ENDED);
@@ -240,7 +240,7 @@ void server_call_end(struct rpc_call *c, enum call_ending ending,
 void rpc_call_finish(struct rpc_call *c, enum grpc_code code,
                      const char *message)
 {
-    ASSERT(c->connection != NULL);
+    ASSERT(c->connection != nullptr);
     server_call_end(c, END_BY_HANDLER, code, message);
 }
 
@@ -265,7 +265,7 @@ static bool check_space(struct rpc_call *c, size_t size)
  */
 static void forget_message(struct rpc_call *c)
 {
-    if (c->stream.n_trailers == 1 && c->reply_name == NULL &&
+    if (c->stream.n_trailers == 1 && c->reply_name == nullptr &&
         SLICE_IS(c->content_type, "application/grpc")) {
         arena_reset(&c->arena);
     }
@@ -277,7 +277,7 @@ void rpc_call_reply(struct rpc_call *c, const ProtobufCMessage *m)
 
     if (!call_has_ended(c) && check_space(c, size)) {
         call_send(c, m, size);
-        rpc_call_finish(c, GRPC_OK, NULL);
+        rpc_call_finish(c, GRPC_OK, nullptr);
         forget_message(c);
     }
 }
@@ -301,13 +301,13 @@ void rpc_call_reply_packed(struct rpc_call *c, const ProtobufCMessage *head,
         }
     }
     /* The handler lets go of the call even if its stream was reset. */
-    rpc_call_finish(c, GRPC_OK, NULL);
+    rpc_call_finish(c, GRPC_OK, nullptr);
     buffer_release(rest);
 }
 
 void rpc_call_fail(struct rpc_call *c, enum status st)
 {
-    rpc_call_fail_with(c, st, NULL);
+    rpc_call_fail_with(c, st, nullptr);
 }
 
 void rpc_call_set_status(struct rpc_call *c, enum status st)
@@ -321,7 +321,7 @@ void rpc_call_set_status(struct rpc_call *c, enum status st)
 void rpc_call_fail_with(struct rpc_call *c, enum status st, const char *text)
 {
     rpc_call_set_status(c, st);
-    rpc_call_finish(c, status_code(st), text != NULL ? text : status_text(st));
+    rpc_call_finish(c, status_code(st), text != nullptr ? text : status_text(st));
 }
 
 void rpc_call_set_detail(struct rpc_call *c, const char *detail)
@@ -343,7 +343,7 @@ void server_call_deadline(struct rpc_call *c)
      */
     if (rpc_call_queued(c) > 0 || call_has_ended(c)) {
         h2_stream_reset(&c->stream, H2_CANCEL);
-        server_call_end(c, END_WITHOUT_STATUS, GRPC_DEADLINE_EXCEEDED, NULL);
+        server_call_end(c, END_WITHOUT_STATUS, GRPC_DEADLINE_EXCEEDED, nullptr);
     } else {
         server_call_abort(c, GRPC_DEADLINE_EXCEEDED,
                           "context deadline exceeded");

@@ -91,8 +91,8 @@ static void report_drained(struct rpc_server *s)
 {
     void (*on_drained)(void *) = s->on_drained;
 
-    if (s->draining && TAILQ_EMPTY(&s->connections) && on_drained != NULL) {
-        s->on_drained = NULL;
+    if (s->draining && TAILQ_EMPTY(&s->connections) && on_drained != nullptr) {
+        s->on_drained = nullptr;
         on_drained(s->drain_context);
     }
 }
@@ -102,7 +102,7 @@ static void on_lost(struct h2 *h2, const char *reason)
     struct server_connection *connection = h2_owner(h2);
     struct rpc_server *s = connection->server;
 
-    if (s->on_rejected != NULL && h2_is_rejected(h2)) {
+    if (s->on_rejected != nullptr && h2_is_rejected(h2)) {
         s->on_rejected(s->rejected_context, connection->peer, reason);
     }
     remove_connection(connection);
@@ -124,7 +124,7 @@ static void end_if_incomplete(void *context, struct h2_stream *stream)
     struct rpc_call *c = call_of(stream);
 
     (void)context;
-    if (c->http == NULL && c->receives != NULL && !stream->remote_ended &&
+    if (c->http == nullptr && c->receives != nullptr && !stream->remote_ended &&
         !stream->reset &&
         (c->in.size > 0 || !c->entry->method->client_streams) &&
         ++c->n_sweeps > SWEEPS_PER_TIMEOUT) {
@@ -154,11 +154,11 @@ static void on_sweep(struct timer *t)
     struct rpc_server *s = CONTAINER_OF(t, struct rpc_server, sweep);
     struct server_connection *connection, *next;
 
-    for (connection = TAILQ_FIRST(&s->connections); connection != NULL;
+    for (connection = TAILQ_FIRST(&s->connections); connection != nullptr;
          connection = next) {
         next = TAILQ_NEXT(connection, link);
         h2_reset_stalled(connection->h2);
-        h2_each_stream(connection->h2, end_if_incomplete, NULL);
+        h2_each_stream(connection->h2, end_if_incomplete, nullptr);
         if (has_admission_deadline(connection)) {
             connection->n_sweeps++;
             if (connection->n_sweeps > SWEEPS_PER_TIMEOUT) {
@@ -180,11 +180,11 @@ void server_accept(struct rpc_server *s, evutil_socket_t fd,
     struct h2_config config = {
         .events = &s->events,
         .tls = tls,
-        .is_starting = s->starting != NULL,
+        .is_starting = s->starting != nullptr,
         .after_io = {server_enforce_limit, s},
         .charges_socket = s->main->limits.charges_sockets,
         .traffic = &s->stats.traffic,
-        .http1 = s->http != NULL ? s->http->protocol : NULL,
+        .http1 = s->http != nullptr ? s->http->protocol : nullptr,
         .is_http1_only = s->limits.is_http1_only,
         .throttle = &s->throttle,
         .streams_max = s->limits.streams_max,
@@ -300,12 +300,12 @@ struct rpc_server *rpc_server_new(struct rpc_loop *l,
     s->limits = *limits;
     s->events = request_events;
     s->events.on_lost = on_lost;
-    s->memory = budget_open(NULL, NULL);
+    s->memory = budget_open(nullptr, nullptr);
     s->memory->max = MEMORY_BYTES;
-    s->unauthenticated_memory = budget_open(NULL, NULL);
+    s->unauthenticated_memory = budget_open(nullptr, nullptr);
     s->unauthenticated.memory = s->unauthenticated_memory;
     s->main = s;
-    s->clients.memory = limits->memory != NULL ? limits->memory : s->memory;
+    s->clients.memory = limits->memory != nullptr ? limits->memory : s->memory;
     s->accept_pause.fire = on_accept_pause;
     s->sweep.fire = on_sweep;
     LIST_INIT(&s->listeners);
@@ -335,11 +335,11 @@ static void add_listener(struct rpc_server *s, evutil_socket_t fd,
 
     l->server = s;
     l->tls = tls;
-    l->path = path != NULL ? mem_strdup(path) : NULL;
+    l->path = path != nullptr ? mem_strdup(path) : nullptr;
     l->ev = evconnlistener_new(rpc_loop_base(s->loop), on_accept, l,
                                LEV_OPT_CLOSE_ON_FREE | LEV_OPT_CLOSE_ON_EXEC, 0,
                                fd);
-    if (l->ev == NULL) {
+    if (l->ev == nullptr) {
         abort();
     }
     evconnlistener_set_error_cb(l->ev, on_accept_error);
@@ -348,7 +348,7 @@ static void add_listener(struct rpc_server *s, evutil_socket_t fd,
 
 int rpc_server_listen(struct rpc_server *s, const char *address, int *port)
 {
-    struct addrinfo *ai = NULL;
+    struct addrinfo *ai = nullptr;
     int error = net_resolve(address, NET_LISTEN, &ai);
     evutil_socket_t fd;
 
@@ -372,7 +372,7 @@ void rpc_server_share_ports(struct rpc_server *s,
         int fd = fcntl(evconnlistener_get_fd(l->ev), F_DUPFD_CLOEXEC, 0);
 
         if (fd >= 0) { /* on failure, the clients wait for the other server */
-            add_listener(s, fd, l->tls, NULL);
+            add_listener(s, fd, l->tls, nullptr);
         }
     }
 }
@@ -422,11 +422,11 @@ static void stop_listening(struct rpc_server *s)
     struct listener *l;
 
     timer_cancel(&s->accept_pause);
-    while ((l = LIST_FIRST(&s->listeners)) != NULL) {
+    while ((l = LIST_FIRST(&s->listeners)) != nullptr) {
         LIST_REMOVE(l, link);
         /* The file is removed first: once the socket is closed, another
          * process may replace it. */
-        if (l->path != NULL) {
+        if (l->path != nullptr) {
             /* If this fails, the next start replaces the file. */
             (void)unlink(l->path);
         }
@@ -456,13 +456,13 @@ void rpc_server_free(struct rpc_server *s)
 {
     struct server_connection *connection;
 
-    if (s == NULL) {
+    if (s == nullptr) {
         return;
     }
     stop_listening(s);
     timer_cancel(&s->sweep);
     timer_cancel(&s->measure);
-    while ((connection = TAILQ_FIRST(&s->connections)) != NULL) {
+    while ((connection = TAILQ_FIRST(&s->connections)) != nullptr) {
         h2_free(connection->h2);
         remove_connection(connection);
     }

@@ -35,7 +35,7 @@ static void report_rejected(const struct server_connection *connection,
     s->stats.over_share++;
     snprintf(s->stats.over_share_reason, SHARE_TEXT_BYTES, "%s", text);
     (void)clients_memory(&connection->client, client);
-    if (s->on_over_share != NULL) {
+    if (s->on_over_share != nullptr) {
         s->on_over_share(s->over_share_context, client, text);
     }
 }

@@ -45,7 +45,7 @@ static void set_openssl_error(char **error, const char *what)
 {
     const char *reason = ERR_reason_error_string(ERR_peek_error());
 
-    *error = mem_printf("%s: %s", what, reason != NULL ? reason : "failed");
+    *error = mem_printf("%s: %s", what, reason != nullptr ? reason : "failed");
     ERR_clear_error();
 }
 
@@ -70,7 +70,7 @@ static BIO *bio_new(void)
 {
     BIO *bio = BIO_new(BIO_s_mem());
 
-    if (bio == NULL) {
+    if (bio == nullptr) {
         abort(); /* no memory */
     }
     return bio;
@@ -82,7 +82,7 @@ char *cert_pem_of_certificate(const X509 *x)
 
     if (PEM_write_bio_X509(bio, x) != 1) {
         BIO_free(bio);
-        return NULL;
+        return nullptr;
     }
     return text_of(bio);
 }
@@ -91,10 +91,10 @@ char *cert_pem_of_key(const EVP_PKEY *key)
 {
     BIO *bio = bio_new();
 
-    if (PEM_write_bio_PKCS8PrivateKey(bio, key, NULL, NULL, 0, NULL, NULL) !=
+    if (PEM_write_bio_PKCS8PrivateKey(bio, key, nullptr, nullptr, 0, nullptr, nullptr) !=
         1) {
         BIO_free(bio);
-        return NULL;
+        return nullptr;
     }
     return text_of(bio);
 }
@@ -102,10 +102,10 @@ char *cert_pem_of_key(const EVP_PKEY *key)
 static X509 *read_certificate(const char *text, char **error)
 {
     BIO *bio = BIO_new_mem_buf(text, -1);
-    X509 *x = PEM_read_bio_X509(bio, NULL, NULL, NULL);
+    X509 *x = PEM_read_bio_X509(bio, nullptr, nullptr, nullptr);
 
     BIO_free(bio);
-    if (x == NULL) {
+    if (x == nullptr) {
         *error = mem_strdup("no PEM certificate found");
         ERR_clear_error();
     }
@@ -122,10 +122,10 @@ static int no_password(char *buffer, int size, int writing, void *context)
 static EVP_PKEY *read_key(const char *text, char **error)
 {
     BIO *bio = BIO_new_mem_buf(text, -1);
-    EVP_PKEY *key = PEM_read_bio_PrivateKey(bio, NULL, no_password, NULL);
+    EVP_PKEY *key = PEM_read_bio_PrivateKey(bio, nullptr, no_password, nullptr);
 
     BIO_free(bio);
-    if (key == NULL) {
+    if (key == nullptr) {
         *error = mem_strdup("no unencrypted PEM private key found");
         ERR_clear_error();
     }
@@ -150,11 +150,11 @@ static bool issuer_read(struct issuer *i, const struct cert *from, char **error)
 {
     *i = (struct issuer){};
     i->certificate = read_certificate(from->certificate, error);
-    if (i->certificate == NULL) {
+    if (i->certificate == nullptr) {
         return false;
     }
     i->key = read_key(from->key, error);
-    if (i->key == NULL) {
+    if (i->key == nullptr) {
         return false;
     }
     if (X509_check_private_key(i->certificate, i->key) != 1) {
@@ -173,7 +173,7 @@ static bool issuer_is_valid_ca(const struct issuer *i, char **error)
         *error = mem_strdup("the issuer's certificate is not a CA certificate");
         return false;
     }
-    if (ASN1_TIME_cmp_time_t(X509_get0_notAfter(i->certificate), time(NULL)) <=
+    if (ASN1_TIME_cmp_time_t(X509_get0_notAfter(i->certificate), time(nullptr)) <=
         0) {
         *error = mem_strdup("the CA certificate has expired");
         return false;
@@ -221,8 +221,8 @@ static char *alternative_names(const struct cert_request *r)
 static bool add_extension(X509V3_CTX *context, X509 *x, int nid,
                           const char *value)
 {
-    X509_EXTENSION *e = X509V3_EXT_conf_nid(NULL, context, nid, value);
-    bool ok = e != NULL && X509_add_ext(x, e, -1) == 1;
+    X509_EXTENSION *e = X509V3_EXT_conf_nid(nullptr, context, nid, value);
+    bool ok = e != nullptr && X509_add_ext(x, e, -1) == 1;
 
     X509_EXTENSION_free(e);
     return ok;
@@ -242,7 +242,7 @@ static bool add_extensions(X509 *x, X509 *issuer, const struct cert_request *r)
     X509V3_CTX context;
     bool ok;
 
-    X509V3_set_ctx(&context, issuer, x, NULL, NULL, 0);
+    X509V3_set_ctx(&context, issuer, x, nullptr, nullptr, 0);
     ok = add_extension(&context, x, NID_basic_constraints,
                        ca ? "critical,CA:TRUE,pathlen:0"
                           : "critical,CA:FALSE") &&
@@ -263,7 +263,7 @@ static bool add_extensions(X509 *x, X509 *issuer, const struct cert_request *r)
 /* Does nothing if text is NULL. */
 static bool add_to_name(X509_NAME *name, int nid, const char *text)
 {
-    return text == NULL ||
+    return text == nullptr ||
            X509_NAME_add_entry_by_NID(name, nid, MBSTRING_UTF8,
                                       (const uint8_t *)text, -1, -1, 0) == 1;
 }
@@ -271,7 +271,7 @@ static bool add_to_name(X509_NAME *name, int nid, const char *text)
 static bool set_name(X509 *x, const struct cert_request *r)
 {
     X509_NAME *name = X509_NAME_new();
-    bool ok = name != NULL &&
+    bool ok = name != nullptr &&
               add_to_name(name, NID_organizationName, r->organization) &&
               add_to_name(name, NID_commonName, r->common_name) &&
               X509_set_subject_name(x, name) == 1;
@@ -283,10 +283,10 @@ static bool set_name(X509 *x, const struct cert_request *r)
 static bool set_serial(X509 *x)
 {
     BIGNUM *number = BN_new();
-    bool ok = number != NULL &&
+    bool ok = number != nullptr &&
               BN_rand(number, SERIAL_BITS, BN_RAND_TOP_ONE,
                       BN_RAND_BOTTOM_ANY) == 1 &&
-              BN_to_ASN1_INTEGER(number, X509_get_serialNumber(x)) != NULL;
+              BN_to_ASN1_INTEGER(number, X509_get_serialNumber(x)) != nullptr;
 
     BN_free(number);
     return ok;
@@ -300,8 +300,8 @@ static bool set_times(X509 *x, const X509 *issuer, int64_t valid_s)
 {
     int64_t begins_s = (valid_s < 0 ? valid_s : 0) - EARLIER_S;
 
-    return X509_gmtime_adj(X509_getm_notBefore(x), (long)begins_s) != NULL &&
-           X509_gmtime_adj(X509_getm_notAfter(x), (long)valid_s) != NULL &&
+    return X509_gmtime_adj(X509_getm_notBefore(x), (long)begins_s) != nullptr &&
+           X509_gmtime_adj(X509_getm_notAfter(x), (long)valid_s) != nullptr &&
            (issuer == x ||
             ASN1_TIME_compare(X509_get0_notAfter(x),
                               X509_get0_notAfter(issuer)) <= 0 ||
@@ -317,9 +317,9 @@ static const char *check_request(const struct cert_request *r)
 
     ASSERT(r->uses == CERT_CA || (r->uses & CERT_CA) == 0);
     ASSERT(r->uses != 0);
-    ASSERT(r->common_name != NULL || r->organization != NULL);
+    ASSERT(r->common_name != nullptr || r->organization != nullptr);
     for (size_t i = 0; i < ARRAY_LENGTH(names); i++) {
-        if (names[i] != NULL &&
+        if (names[i] != nullptr &&
             (names[i][0] == '\0' || strlen(names[i]) > NAME_BYTES_MAX)) {
             return "the subject name must be 1 to 64 bytes long";
         }
@@ -329,7 +329,7 @@ static const char *check_request(const struct cert_request *r)
             return "invalid host name or IP address";
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* issuer->certificate is NULL for a self-signed certificate. */
@@ -337,18 +337,18 @@ static X509 *sign_request(const struct cert_request *r, EVP_PKEY *key,
                           const struct issuer *issuer)
 {
     X509 *x = X509_new();
-    X509 *by = issuer->certificate != NULL ? issuer->certificate : x;
+    X509 *by = issuer->certificate != nullptr ? issuer->certificate : x;
 
-    if (x != NULL && X509_set_version(x, X509_VERSION_3) == 1 &&
+    if (x != nullptr && X509_set_version(x, X509_VERSION_3) == 1 &&
         X509_set_pubkey(x, key) == 1 && set_serial(x) && set_name(x, r) &&
         X509_set_issuer_name(x, X509_get_subject_name(by)) == 1 &&
         set_times(x, by, r->valid_s) && add_extensions(x, by, r) &&
-        X509_sign(x, issuer->key != NULL ? issuer->key : key, EVP_sha256()) >
+        X509_sign(x, issuer->key != nullptr ? issuer->key : key, EVP_sha256()) >
             0) {
         return x;
     }
     X509_free(x);
-    return NULL;
+    return nullptr;
 }
 
 bool cert_create(const struct cert_request *request, const struct cert *issuer,
@@ -356,25 +356,25 @@ bool cert_create(const struct cert_request *request, const struct cert *issuer,
 {
     const char *wrong = check_request(request);
     struct issuer by = {};
-    EVP_PKEY *key = NULL;
-    X509 *x = NULL;
+    EVP_PKEY *key = nullptr;
+    X509 *x = nullptr;
 
     *out = (struct cert){};
-    if (wrong != NULL) {
+    if (wrong != nullptr) {
         *error = mem_strdup(wrong);
         return false;
     }
-    if (issuer != NULL &&
+    if (issuer != nullptr &&
         (!issuer_read(&by, issuer, error) || !issuer_is_valid_ca(&by, error))) {
         goto out;
     }
     key = EVP_EC_gen("P-256");
-    x = key != NULL ? sign_request(request, key, &by) : NULL;
-    if (x != NULL) {
+    x = key != nullptr ? sign_request(request, key, &by) : nullptr;
+    if (x != nullptr) {
         out->certificate = cert_pem_of_certificate(x);
         out->key = cert_pem_of_key(key);
     }
-    if (out->certificate == NULL || out->key == NULL) {
+    if (out->certificate == nullptr || out->key == nullptr) {
         set_openssl_error(error, "cannot create a certificate");
         cert_release(out);
     }
@@ -382,7 +382,7 @@ out:
     X509_free(x);
     EVP_PKEY_free(key);
     issuer_release(&by);
-    return out->key != NULL;
+    return out->key != nullptr;
 }
 
 /* Returns true if one of the CAs in the PEM text cas has signed x. */
@@ -392,7 +392,7 @@ static bool is_signed_by_one(X509 *x, const char *cas)
     bool found = false;
     X509 *ca;
 
-    while (!found && (ca = PEM_read_bio_X509(bio, NULL, NULL, NULL)) != NULL) {
+    while (!found && (ca = PEM_read_bio_X509(bio, nullptr, nullptr, nullptr)) != nullptr) {
         found = X509_verify(x, X509_get0_pubkey(ca)) == 1;
         X509_free(ca);
     }
@@ -408,7 +408,7 @@ static bool change_issuer(X509 *x, X509 *issuer)
 
     /* Does nothing if x does not have the extension. */
     X509_EXTENSION_free(X509_delete_ext(x, at));
-    X509V3_set_ctx(&context, issuer, x, NULL, NULL, 0);
+    X509V3_set_ctx(&context, issuer, x, nullptr, nullptr, 0);
     return X509_set_issuer_name(x, X509_get_subject_name(issuer)) == 1 &&
            add_extension(&context, x, NID_authority_key_identifier,
                          "keyid:always");
@@ -418,18 +418,18 @@ static bool change_issuer(X509 *x, X509 *issuer)
 static bool add_host(X509 *x, const char *host)
 {
     GENERAL_NAMES *names =
-        X509_get_ext_d2i(x, NID_subject_alt_name, NULL, NULL);
+        X509_get_ext_d2i(x, NID_subject_alt_name, nullptr, nullptr);
     GENERAL_NAME *name = a2i_GENERAL_NAME(
-        NULL, NULL, NULL, url_is_ip_address(host) ? GEN_IPADD : GEN_DNS, host,
+        nullptr, nullptr, nullptr, url_is_ip_address(host) ? GEN_IPADD : GEN_DNS, host,
         0);
-    bool ok = name != NULL, is_new = ok;
+    bool ok = name != nullptr, is_new = ok;
 
-    names = names != NULL ? names : GENERAL_NAMES_new();
+    names = names != nullptr ? names : GENERAL_NAMES_new();
     for (int i = 0; is_new && i < sk_GENERAL_NAME_num(names); i++) {
         is_new = GENERAL_NAME_cmp(name, sk_GENERAL_NAME_value(names, i)) != 0;
     }
     if (is_new && sk_GENERAL_NAME_push(names, name) > 0) {
-        name = NULL; /* names owns it now */
+        name = nullptr; /* names owns it now */
         ok = X509_add1_ext_i2d(x, NID_subject_alt_name, names, 0,
                                X509V3_ADD_REPLACE) == 1;
     } else if (is_new) {
@@ -447,9 +447,9 @@ char *cert_add_hosts(const char *certificate, const struct cert *issuer,
     struct issuer by = {};
     X509 *x = read_certificate(certificate, error);
     bool is_own_issuer, has_old_issuer, ok;
-    char *text = NULL;
+    char *text = nullptr;
 
-    if (x == NULL || !issuer_read(&by, issuer, error)) {
+    if (x == nullptr || !issuer_read(&by, issuer, error)) {
         goto out;
     }
     if (!is_signed_by_one(x, issuer->certificate)) {
@@ -472,7 +472,7 @@ char *cert_add_hosts(const char *certificate, const struct cert *issuer,
         X509_sign(x, by.key, EVP_sha256()) > 0) {
         text = cert_pem_of_certificate(x);
     }
-    if (text == NULL) {
+    if (text == nullptr) {
         set_openssl_error(error, "cannot renew the certificate");
     }
 out:
@@ -491,14 +491,14 @@ static X509_CRL *find_list(const char *lists, const X509_NAME *issuer,
                            BIO *others)
 {
     BIO *bio = BIO_new_mem_buf(lists, -1);
-    X509_CRL *found = NULL, *list;
+    X509_CRL *found = nullptr, *list;
     size_t n = 0;
     bool is_whole;
 
     ERR_clear_error();
-    while ((list = PEM_read_bio_X509_CRL(bio, NULL, NULL, NULL)) != NULL) {
+    while ((list = PEM_read_bio_X509_CRL(bio, nullptr, nullptr, nullptr)) != nullptr) {
         n++;
-        if (found == NULL &&
+        if (found == nullptr &&
             X509_NAME_cmp(X509_CRL_get_issuer(list), issuer) == 0) {
             found = list;
         } else {
@@ -513,23 +513,23 @@ static X509_CRL *find_list(const char *lists, const X509_NAME *issuer,
     BIO_free(bio);
     if (!is_whole) {
         X509_CRL_free(found);
-        return NULL;
+        return nullptr;
     }
-    return found != NULL ? found : X509_CRL_new();
+    return found != nullptr ? found : X509_CRL_new();
 }
 
 /* Add a serial number to the list, unless it is there already. */
 static bool add_serial(X509_CRL *list, const char *hex, ASN1_TIME *now)
 {
-    BIGNUM *number = NULL;
+    BIGNUM *number = nullptr;
     ASN1_INTEGER *serial =
-        BN_hex2bn(&number, hex) > 0 ? BN_to_ASN1_INTEGER(number, NULL) : NULL;
-    X509_REVOKED *entry = NULL;
-    bool ok = serial != NULL;
+        BN_hex2bn(&number, hex) > 0 ? BN_to_ASN1_INTEGER(number, nullptr) : nullptr;
+    X509_REVOKED *entry = nullptr;
+    bool ok = serial != nullptr;
 
     if (ok && X509_CRL_get0_by_serial(list, &entry, serial) == 0) {
         entry = X509_REVOKED_new();
-        ok = entry != NULL &&
+        ok = entry != nullptr &&
              X509_REVOKED_set_serialNumber(entry, serial) == 1 &&
              X509_REVOKED_set_revocationDate(entry, now) == 1 &&
              X509_CRL_add0_revoked(list, entry) == 1;
@@ -552,11 +552,11 @@ static bool sign_list(X509_CRL *list, const struct issuer *by, ASN1_TIME *now)
     X509V3_CTX context;
     bool ok;
 
-    X509V3_set_ctx(&context, by->certificate, NULL, NULL, list, 0);
-    key_id = X509V3_EXT_conf_nid(NULL, &context, NID_authority_key_identifier,
+    X509V3_set_ctx(&context, by->certificate, nullptr, nullptr, list, 0);
+    key_id = X509V3_EXT_conf_nid(nullptr, &context, NID_authority_key_identifier,
                                  "keyid,issuer");
     ok =
-        key_id != NULL && number != NULL &&
+        key_id != nullptr && number != nullptr &&
         ASN1_INTEGER_set(number, n_entries > 0 ? n_entries : 0) == 1 &&
         X509_CRL_set_version(list, X509_CRL_VERSION_2) == 1 &&
         X509_CRL_set_issuer_name(list,
@@ -577,25 +577,25 @@ static bool sign_list(X509_CRL *list, const struct issuer *by, ASN1_TIME *now)
 char *cert_revoke(const char *lists, const struct cert *issuer,
                   char *const *serials, size_t n, char **error)
 {
-    ASN1_TIME *now = X509_gmtime_adj(NULL, -EARLIER_S);
+    ASN1_TIME *now = X509_gmtime_adj(nullptr, -EARLIER_S);
     BIO *all = bio_new();
-    X509_CRL *list = NULL;
+    X509_CRL *list = nullptr;
     struct issuer by;
     bool ok = issuer_read(&by, issuer, error);
 
     if (ok) {
         list = find_list(lists, X509_get_subject_name(by.certificate), all);
     }
-    if (ok && list == NULL) {
+    if (ok && list == nullptr) {
         *error = mem_strdup("no valid PEM revocation list found");
     }
-    ok = list != NULL;
+    ok = list != nullptr;
     for (size_t i = 0; ok && i < n; i++) {
         ok = add_serial(list, serials[i], now);
     }
     ok = ok && sign_list(list, &by, now) &&
          PEM_write_bio_X509_CRL(all, list) == 1;
-    if (!ok && list != NULL) {
+    if (!ok && list != nullptr) {
         set_openssl_error(error, "cannot create the revocation list");
     }
     X509_CRL_free(list);
@@ -603,21 +603,21 @@ char *cert_revoke(const char *lists, const struct cert *issuer,
     issuer_release(&by);
     if (!ok) {
         BIO_free(all);
-        return NULL;
+        return nullptr;
     }
     return text_of(all);
 }
 
 bool cert_is_revoked(const char *certificate, const char *lists)
 {
-    char *error = NULL;
+    char *error = nullptr;
     X509 *x = read_certificate(certificate, &error);
     BIO *others = bio_new();
     X509_CRL *list =
-        x != NULL ? find_list(lists, X509_get_issuer_name(x), others) : NULL;
+        x != nullptr ? find_list(lists, X509_get_issuer_name(x), others) : nullptr;
     X509_REVOKED *entry;
     bool found =
-        list != NULL &&
+        list != nullptr &&
         X509_CRL_get0_by_serial(list, &entry, X509_get0_serialNumber(x)) == 1;
 
     X509_CRL_free(list);
@@ -666,7 +666,7 @@ static void print_host(BIO *bio, const GENERAL_NAME *name)
 static char *hosts_text(const X509 *x)
 {
     GENERAL_NAMES *names =
-        X509_get_ext_d2i(x, NID_subject_alt_name, NULL, NULL);
+        X509_get_ext_d2i(x, NID_subject_alt_name, nullptr, nullptr);
     BIO *bio = bio_new();
 
     /* The count is -1 if names is NULL. */
@@ -691,7 +691,7 @@ static char *key_hash_text(const X509 *x)
     uint8_t hash[32] = {};
     BIO *bio = bio_new();
 
-    X509_pubkey_digest(x, EVP_sha256(), hash, NULL);
+    X509_pubkey_digest(x, EVP_sha256(), hash, nullptr);
     for (size_t i = 0; i < sizeof(hash); i++) {
         BIO_printf(bio, "%02x", hash[i]);
     }
@@ -715,7 +715,7 @@ bool cert_read(const char *certificate, struct cert_info *out, char **error)
     X509 *x = read_certificate(certificate, error);
 
     *out = (struct cert_info){};
-    if (x == NULL) {
+    if (x == nullptr) {
         return false;
     }
     out->subject = name_text(X509_get_subject_name(x));
@@ -726,7 +726,7 @@ bool cert_read(const char *certificate, struct cert_info *out, char **error)
     out->uses = uses_of(x);
     out->begins = tls_seconds_of(X509_get0_notBefore(x));
     out->ends = tls_seconds_of(X509_get0_notAfter(x));
-    X509_digest(x, EVP_sha256(), out->fingerprint, NULL);
+    X509_digest(x, EVP_sha256(), out->fingerprint, nullptr);
     X509_free(x);
     ERR_clear_error();
     return true;

@@ -60,7 +60,7 @@ const char *tls_last_error(void)
          ERR_GET_REASON(error) == X509_R_KEY_TYPE_MISMATCH)) {
         return "the private key does not match the certificate";
     }
-    return text != NULL ? text : "unknown error";
+    return text != nullptr ? text : "unknown error";
 }
 
 /* Keys with a passphrase are an error; OpenSSL would ask on the terminal. */
@@ -81,8 +81,8 @@ static bool is_at_end(void)
 static size_t use_certificate(SSL_CTX *ctx, BIO *pem,
                               struct tls_certificates *found)
 {
-    X509 *cert = PEM_read_bio_X509(pem, NULL, no_passphrase, NULL);
-    bool ok = cert != NULL && SSL_CTX_use_certificate(ctx, cert) == 1;
+    X509 *cert = PEM_read_bio_X509(pem, nullptr, no_passphrase, nullptr);
+    bool ok = cert != nullptr && SSL_CTX_use_certificate(ctx, cert) == 1;
     size_t n = 1;
 
     if (ok) {
@@ -90,7 +90,7 @@ static size_t use_certificate(SSL_CTX *ctx, BIO *pem,
     }
     X509_free(cert);
     while (ok &&
-           (cert = PEM_read_bio_X509(pem, NULL, no_passphrase, NULL)) != NULL) {
+           (cert = PEM_read_bio_X509(pem, nullptr, no_passphrase, nullptr)) != nullptr) {
         record_expiry(found, cert);
         ok = SSL_CTX_add0_chain_cert(ctx, cert) == 1;
         n++;
@@ -100,14 +100,14 @@ static size_t use_certificate(SSL_CTX *ctx, BIO *pem,
 
 static size_t use_key(SSL_CTX *ctx, BIO *pem, struct tls_certificates *found)
 {
-    EVP_PKEY *key = PEM_read_bio_PrivateKey(pem, NULL, no_passphrase, NULL);
+    EVP_PKEY *key = PEM_read_bio_PrivateKey(pem, nullptr, no_passphrase, nullptr);
     const X509 *cert = SSL_CTX_get0_certificate(ctx);
     /*
      * Check the key here, because OpenSSL compares it only with a certificate
      * of the same type.
      */
-    bool ok = key != NULL &&
-              (cert == NULL || X509_check_private_key(cert, key) == 1) &&
+    bool ok = key != nullptr &&
+              (cert == nullptr || X509_check_private_key(cert, key) == 1) &&
               SSL_CTX_use_PrivateKey(ctx, key) == 1;
 
     (void)found;
@@ -118,7 +118,7 @@ static size_t use_key(SSL_CTX *ctx, BIO *pem, struct tls_certificates *found)
 /* Returns the last certificate of this side's chain, or NULL if it has none. */
 static X509 *end_of_own_chain(SSL_CTX *ctx)
 {
-    STACK_OF(X509) *chain = NULL;
+    STACK_OF(X509) *chain = nullptr;
 
     SSL_CTX_get0_chain_certs(ctx, &chain);
     return sk_X509_num(chain) > 0 ? sk_X509_value(chain, sk_X509_num(chain) - 1)
@@ -134,12 +134,12 @@ static size_t use_authorities(SSL_CTX *ctx, BIO *pem,
     int64_t any_until = 0, issuer_until = 0, until;
     size_t n = 0;
 
-    while ((ca = PEM_read_bio_X509(pem, NULL, no_passphrase, NULL)) != NULL) {
+    while ((ca = PEM_read_bio_X509(pem, nullptr, no_passphrase, nullptr)) != nullptr) {
         int64_t expires = record_expiry(found, ca);
 
         n += X509_STORE_add_cert(store, ca) == 1;
         any_until = MAX(any_until, expires);
-        if (own != NULL && X509_check_issued(ca, own) == X509_V_OK) {
+        if (own != nullptr && X509_check_issued(ca, own) == X509_V_OK) {
             issuer_until = MAX(issuer_until, expires);
         }
         X509_free(ca);
@@ -162,8 +162,8 @@ static size_t use_revocations(SSL_CTX *ctx, BIO *in,
     size_t n = 0;
 
     (void)found;
-    while ((list = PEM_read_bio_X509_CRL(in, NULL, no_passphrase, NULL)) !=
-           NULL) {
+    while ((list = PEM_read_bio_X509_CRL(in, nullptr, no_passphrase, nullptr)) !=
+           nullptr) {
         n += X509_STORE_add_crl(store, list) == 1;
         X509_CRL_free(list);
     }
@@ -178,8 +178,8 @@ static bool use_der_revocations(SSL_CTX *ctx, struct slice der)
     bool ok = true;
 
     while (ok && at < end) {
-        list = d2i_X509_CRL(NULL, &at, end - at);
-        ok = list != NULL &&
+        list = d2i_X509_CRL(nullptr, &at, end - at);
+        ok = list != nullptr &&
              X509_STORE_add_crl(SSL_CTX_get_cert_store(ctx), list) == 1;
         X509_CRL_free(list);
         while (at < end && *at <= ' ') {
@@ -211,7 +211,7 @@ static const char *use_all(SSL_CTX *ctx, struct slice text, use_blocks *use,
     }
     if (expected == PEM_BINARY && use == use_revocations) {
         return use_der_revocations(ctx, text)
-                   ? NULL
+                   ? nullptr
                    : "expected revocation lists, either all in PEM or all in "
                      "DER";
     }
@@ -223,7 +223,7 @@ static const char *use_all(SSL_CTX *ctx, struct slice text, use_blocks *use,
     n = use(ctx, pem, found);
     BIO_free(pem);
     if (n == 0 && use == use_key &&
-        memmem(text.data, text.size, "ENCRYPTED", 9) != NULL) {
+        memmem(text.data, text.size, "ENCRYPTED", 9) != nullptr) {
         return "the private key is encrypted; remove its passphrase with "
                "'openssl pkey'";
     }
@@ -234,7 +234,7 @@ static const char *use_all(SSL_CTX *ctx, struct slice text, use_blocks *use,
         pem_count(text, PEM_CRL) > 0) {
         return use_all(ctx, text, use_revocations, found);
     }
-    return n >= expected ? NULL
+    return n >= expected ? nullptr
                          : "a PEM block would be ignored: it is indented or "
                            "malformed, or is a second private key";
 }
@@ -246,7 +246,7 @@ static bool read_file(const char *file, struct buffer *b)
     FILE *in = fopen(file, "re");
     int error;
 
-    if (in == NULL) {
+    if (in == nullptr) {
         return false;
     }
     do {
@@ -265,22 +265,22 @@ static bool use_pem(SSL_CTX *ctx, const char *file, const char *text,
                     char **error)
 {
     struct buffer b = {};
-    const char *why = NULL;
+    const char *why = nullptr;
 
-    if (text != NULL) {
+    if (text != nullptr) {
         why = use_all(ctx, slice_of_text(text), use, found);
-    } else if (file != NULL && !read_file(file, &b)) {
+    } else if (file != nullptr && !read_file(file, &b)) {
         why = strerror(errno);
-    } else if (file != NULL) {
+    } else if (file != nullptr) {
         why = use_all(ctx, slice_of_buffer(&b), use, found);
         explicit_bzero(b.data, b.size);
     }
     buffer_release(&b);
-    if (why != NULL) {
+    if (why != nullptr) {
         *error = mem_printf("%s: %s",
-                            file != NULL ? file : "in-memory PEM data", why);
+                            file != nullptr ? file : "in-memory PEM data", why);
     }
-    return why == NULL;
+    return why == nullptr;
 }
 
 /*
@@ -364,7 +364,7 @@ static void set_options(SSL_CTX *ctx, const struct tls *t)
     SSL_CTX_set_options(ctx, SSL_OP_NO_RX_CERTIFICATE_COMPRESSION);
 #endif
     set_groups(ctx);
-    SSL_CTX_set_client_hello_cb(ctx, check_hello, NULL);
+    SSL_CTX_set_client_hello_cb(ctx, check_hello, nullptr);
     /* Prefer the suites of TLS 1.3 in etcd's order, the fastest first. */
     SSL_CTX_set_ciphersuites(ctx,
                              "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:"
@@ -378,11 +378,11 @@ static void set_options(SSL_CTX *ctx, const struct tls *t)
 static void set_check(SSL_CTX *ctx, const struct tls *t)
 {
     if (t->check == TLS_CHECK_NONE) {
-        SSL_CTX_set_verify(ctx, SSL_VERIFY_NONE, NULL);
+        SSL_CTX_set_verify(ctx, SSL_VERIFY_NONE, nullptr);
         return;
     }
     SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT,
-                       NULL);
+                       nullptr);
     SSL_CTX_set_cert_verify_callback(
         ctx, t->check == TLS_CHECK_KEY ? tls_verify_cost : tls_verify,
         (void *)(uintptr_t)t); /* the cast is safe: the callback only reads t */
@@ -412,7 +412,7 @@ static const char *translate_suite(const char *name)
             return others[i][1];
         }
     }
-    return strcmp(own, "(NONE)") != 0 ? own : NULL;
+    return strcmp(own, "(NONE)") != 0 ? own : nullptr;
 }
 
 /* Translate "TLS_ECDHE_..., ..." into "ECDHE-...:...", or set *error. */
@@ -421,17 +421,17 @@ static char *translate_suites(const char *names, char **error)
     char *all = mem_strdup(names), *rest = all, *name;
     struct buffer b = {};
 
-    while ((name = strsep(&rest, ", ")) != NULL) {
+    while ((name = strsep(&rest, ", ")) != nullptr) {
         const char *own = translate_suite(name);
 
         if (*name == '\0') {
             continue;
         }
-        if (own == NULL) {
+        if (own == nullptr) {
             *error = mem_printf("unknown cipher suite %s", name);
             buffer_release(&b);
             free(all);
-            return NULL;
+            return nullptr;
         }
         buffer_append(&b, ":", b.size > 0);
         buffer_append(&b, own, strlen(own));
@@ -465,7 +465,7 @@ static bool keep_forward_secret_suites(SSL_CTX *ctx)
 /* As in etcd, a list without a suite for TLS 1.2 leaves only TLS 1.3. */
 static bool use_suites(SSL_CTX *ctx, const char *suites, char **error)
 {
-    if (suites == NULL ? keep_forward_secret_suites(ctx)
+    if (suites == nullptr ? keep_forward_secret_suites(ctx)
                        : SSL_CTX_set_cipher_list(ctx, suites) == 1) {
         return true;
     }
@@ -475,7 +475,7 @@ static bool use_suites(SSL_CTX *ctx, const char *suites, char **error)
     }
     *error =
         mem_printf("none of the cipher suites can be used with TLS 1.2: %s",
-                   suites != NULL ? suites : "see openssl.cnf");
+                   suites != nullptr ? suites : "see openssl.cnf");
     return false;
 }
 
@@ -495,7 +495,7 @@ static void use_system_authorities(SSL_CTX *ctx)
     };
 
     (void)SSL_CTX_set_default_verify_paths(ctx);
-    if (getenv("SSL_CERT_FILE") != NULL || getenv("SSL_CERT_DIR") != NULL ||
+    if (getenv("SSL_CERT_FILE") != nullptr || getenv("SSL_CERT_DIR") != nullptr ||
         access(X509_get_default_cert_file(), F_OK) == 0) {
         return;
     }
@@ -517,10 +517,10 @@ static SSL_CTX *load(const struct tls *t, int cert, int key,
     SSL_CTX *ctx = SSL_CTX_new(TLS_method());
     const char *const *files = (const char *const *)t->files;
 
-    if (ctx == NULL || t->bio == NULL) {
+    if (ctx == nullptr || t->bio == nullptr) {
         *error = tls_setup_error();
         SSL_CTX_free(ctx);
-        return NULL;
+        return nullptr;
     }
     set_options(ctx, t);
     set_check(ctx, t);
@@ -533,12 +533,12 @@ static SSL_CTX *load(const struct tls *t, int cert, int key,
         !use_pem(ctx, files[key], t->key, use_key, &found[key], error) ||
         !use_pem(ctx, files[CA_FILE], t->ca, use_authorities, &found[CA_FILE],
                  error) ||
-        !use_pem(ctx, files[CRL_FILE], NULL, use_revocations, &found[CRL_FILE],
+        !use_pem(ctx, files[CRL_FILE], nullptr, use_revocations, &found[CRL_FILE],
                  error)) {
         SSL_CTX_free(ctx);
-        return NULL;
+        return nullptr;
     }
-    if (t->check == TLS_CHECK_CA && files[CA_FILE] == NULL && t->ca == NULL) {
+    if (t->check == TLS_CHECK_CA && files[CA_FILE] == nullptr && t->ca == nullptr) {
         use_system_authorities(ctx);
     }
     return ctx;
@@ -559,13 +559,13 @@ static bool load_all(const struct tls *t, struct contents *c, char **error)
 {
     bool ok;
 
-    ASSERT(c->ctx == NULL);
+    ASSERT(c->ctx == nullptr);
     c->ctx = load(t, CERT_FILE, KEY_FILE, c->certificates, error);
-    ok = c->ctx != NULL;
-    if (ok && t->files[CLIENT_CERT_FILE] != NULL) {
+    ok = c->ctx != nullptr;
+    if (ok && t->files[CLIENT_CERT_FILE] != nullptr) {
         c->client_ctx =
             load(t, CLIENT_CERT_FILE, CLIENT_KEY_FILE, c->certificates, error);
-        ok = c->client_ctx != NULL;
+        ok = c->client_ctx != nullptr;
     }
     if (!ok) {
         release_contents(c);
@@ -583,7 +583,7 @@ static void get_file_state(const char *file, struct file_state *s)
     /* Zero the padding too, because states are compared with memcmp(). For the
      * same reason, a state is never passed by value. */
     memset(s, 0, sizeof(*s));
-    if (file != NULL && stat(file, &st) == 0) {
+    if (file != nullptr && stat(file, &st) == 0) {
         s->device = st.st_dev;
         s->inode = st.st_ino;
         s->size = st.st_size;
@@ -606,11 +606,11 @@ static void get_file_states(const struct tls *t, struct file_state *states)
 static void report(struct tls *t, char *error)
 {
     bool is_known =
-        error != NULL && t->error != NULL && strcmp(error, t->error) == 0;
+        error != nullptr && t->error != nullptr && strcmp(error, t->error) == 0;
 
     free(t->error);
     t->error = error;
-    if (!is_known && t->on_reload != NULL) {
+    if (!is_known && t->on_reload != nullptr) {
         t->on_reload(t->context, error);
     }
 }
@@ -623,10 +623,10 @@ static void report(struct tls *t, char *error)
 static void add_revocations(struct tls *t, const struct file_state *state)
 {
     struct file_state *loaded = &t->file_states[CRL_FILE];
-    char *error = NULL;
+    char *error = nullptr;
 
     if (memcmp(state, loaded, sizeof(*state)) != 0 &&
-        use_pem(t->used.ctx, t->files[CRL_FILE], NULL, use_revocations, NULL,
+        use_pem(t->used.ctx, t->files[CRL_FILE], nullptr, use_revocations, nullptr,
                 &error)) {
         memcpy(loaded, state, sizeof(*state));
         t->has_more_revocations = true;
@@ -642,10 +642,10 @@ static void add_revocations(struct tls *t, const struct file_state *state)
 void tls_read_files(struct tls *t)
 {
     struct file_state states[N_FILES];
-    char *error = NULL;
+    char *error = nullptr;
 
     get_file_states(t, states);
-    if (t->error == NULL &&
+    if (t->error == nullptr &&
         memcmp(states, t->file_states, sizeof(states)) == 0) {
         return;
     }
@@ -662,12 +662,12 @@ static void use_next(struct tls *t)
 {
     t->is_new |= t->has_more_revocations;
     t->has_more_revocations = false;
-    if (t->next.ctx != NULL) {
+    if (t->next.ctx != nullptr) {
         release_contents(&t->used);
         t->used = t->next;
         t->next = (struct contents){};
         t->is_new = true;
-        report(t, NULL);
+        report(t, nullptr);
     }
 }
 
@@ -688,7 +688,7 @@ void tls_leave_reading_to_owner(struct tls *t)
 
 static char *copy(const char *text)
 {
-    return text != NULL ? mem_strdup(text) : NULL;
+    return text != nullptr ? mem_strdup(text) : nullptr;
 }
 
 static int version_of(enum tls_version version, int standard)
@@ -721,27 +721,27 @@ struct tls *tls_context_new(const struct tls_config *config, char **error)
     t->on_reload = config->on_reload;
     t->context = config->context;
     t->mutex = mem_alloc(1, sizeof(pthread_mutex_t));
-    pthread_mutex_init(t->mutex, NULL);
+    pthread_mutex_init(t->mutex, nullptr);
     t->bio = tls_new_bio_method();
     get_file_states(t, t->file_states);
     t->min_version = version_of(config->min_version, TLS1_2_VERSION);
     t->max_version = version_of(config->max_version, 0);
-    if (config->cipher_suites != NULL) {
+    if (config->cipher_suites != nullptr) {
         t->cipher_suites = translate_suites(config->cipher_suites, error);
     }
-    if (config->cipher_suites == NULL || t->cipher_suites != NULL) {
+    if (config->cipher_suites == nullptr || t->cipher_suites != nullptr) {
         t->is_new = load_all(t, &t->used, error);
     }
-    if (t->used.ctx == NULL) {
+    if (t->used.ctx == nullptr) {
         tls_context_free(t);
-        return NULL;
+        return nullptr;
     }
     return t;
 }
 
 void tls_context_free(struct tls *t)
 {
-    if (t == NULL) {
+    if (t == nullptr) {
         return;
     }
     release_contents(&t->used);
@@ -778,7 +778,7 @@ bool tls_refresh(struct tls *t)
 
 const char *tls_reload_error(const struct tls *t)
 {
-    return t != NULL ? t->reload_error : NULL;
+    return t != nullptr ? t->reload_error : nullptr;
 }
 
 /* ---- expiry ----------------------------------------------------------------
@@ -788,7 +788,7 @@ const char *tls_reload_error(const struct tls *t)
 static bool is_repeated(const struct tls *t, size_t i)
 {
     for (size_t k = 0; k < i; k++) {
-        if (t->files[k] != NULL && t->used.certificates[k].n > 0 &&
+        if (t->files[k] != nullptr && t->used.certificates[k].n > 0 &&
             strcmp(t->files[k], t->files[i]) == 0) {
             return true;
         }
@@ -802,11 +802,11 @@ const struct tls_certificates *tls_next_file(const struct tls *t,
     while (*cursor < N_FILES) {
         size_t i = (*cursor)++;
 
-        if (t->files[i] != NULL && t->used.certificates[i].n > 0 &&
+        if (t->files[i] != nullptr && t->used.certificates[i].n > 0 &&
             !is_repeated(t, i)) {
             *file = t->files[i];
             return &t->used.certificates[i];
         }
     }
-    return NULL;
+    return nullptr;
 }

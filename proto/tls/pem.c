@@ -20,8 +20,8 @@ size_t pem_count(struct slice file, const char *label)
         }
         if (file.data[i] == '\n' || i + 1 == file.size) {
             n += line[0] != '#' &&
-                 memmem(line, i - start, "-BEGIN", 6) != NULL &&
-                 memmem(line, i - start, label, strlen(label)) != NULL;
+                 memmem(line, i - start, "-BEGIN", 6) != nullptr &&
+                 memmem(line, i - start, label, strlen(label)) != nullptr;
             start = i + 1;
         }
     }

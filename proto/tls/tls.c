@@ -75,7 +75,7 @@ static void end_counting(struct tls_session *s)
 static int64_t block_bytes(void *block)
 {
     /* glibc keeps the size in front of the block. */
-    return block != NULL ? (int64_t)(malloc_usable_size(block) + sizeof(size_t))
+    return block != nullptr ? (int64_t)(malloc_usable_size(block) + sizeof(size_t))
                          : 0;
 }
 
@@ -87,7 +87,7 @@ static void *counted_realloc(void *block, size_t size, const char *file,
     allocated -= block_bytes(block);
     if (size == 0) {
         free(block);
-        return NULL;
+        return nullptr;
     }
     block = mem_realloc(block, size, 1);
     allocated += block_bytes(block);
@@ -96,7 +96,7 @@ static void *counted_realloc(void *block, size_t size, const char *file,
 
 static void *counted_malloc(size_t size, const char *file, int line)
 {
-    return counted_realloc(NULL, size, file, line);
+    return counted_realloc(nullptr, size, file, line);
 }
 
 static void counted_free(void *block, const char *file, int line)
@@ -154,7 +154,7 @@ BIO_METHOD *tls_new_bio_method(void)
     /* The type has no index, because a process has only 127 of them. */
     BIO_METHOD *m = BIO_meth_new(BIO_TYPE_SOURCE_SINK, "session");
 
-    if (m != NULL) {
+    if (m != nullptr) {
         BIO_meth_set_write(m, take_output);
         BIO_meth_set_read(m, give_input);
         BIO_meth_set_ctrl(m, control);
@@ -167,12 +167,12 @@ BIO_METHOD *tls_new_bio_method(void)
 void tls_disable_exit_handler(void)
 {
     /* After a failure, tls_context_new() fails too. */
-    (void)OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, NULL);
+    (void)OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, nullptr);
 }
 
 static bool is_shut_down(void)
 {
-    return OPENSSL_init_crypto(0, NULL) != 1;
+    return OPENSSL_init_crypto(0, nullptr) != 1;
 }
 
 char *tls_setup_error(void)
@@ -194,7 +194,7 @@ static void on_alert(const SSL *ssl, int what, int alert)
     struct tls_session *s = SSL_get_app_data(ssl);
 
     if (what == SSL_CB_WRITE_ALERT &&
-        (alert & 0xff) == SSL_AD_NO_RENEGOTIATION && s->error == NULL) {
+        (alert & 0xff) == SSL_AD_NO_RENEGOTIATION && s->error == nullptr) {
         s->error = mem_strdup("the peer attempted TLS renegotiation");
     }
 }
@@ -214,11 +214,11 @@ static struct tls_session *new_session(struct tls *t, bool is_client)
     tls_reload_changed_files(t);
     begin_counting(s);
     s->ssl =
-        SSL_new(is_client && t->used.client_ctx != NULL ? t->used.client_ctx
+        SSL_new(is_client && t->used.client_ctx != nullptr ? t->used.client_ctx
                                                         : t->used.ctx);
     pthread_mutex_unlock(t->mutex);
     bio = BIO_new(t->bio);
-    if (s->ssl == NULL || bio == NULL || SSL_set_app_data(s->ssl, s) != 1) {
+    if (s->ssl == nullptr || bio == nullptr || SSL_set_app_data(s->ssl, s) != 1) {
         s->error = tls_setup_error();
         BIO_free(bio);
     } else {
@@ -252,7 +252,7 @@ static void on_message(int is_sent, int version, int type, const void *data,
     size -= SSL3_HM_HEADER_LENGTH;
     reason = tls_screen_certificates((struct slice){message, size},
                                      version == TLS1_3_VERSION);
-    if (reason != NULL) {
+    if (reason != nullptr) {
         memset(message, 0, size);
         free(s->error);
         s->error = mem_strdup(reason);
@@ -263,7 +263,7 @@ struct tls_session *tls_accept(struct tls *t)
 {
     struct tls_session *s = new_session(t, false);
 
-    ASSERT(s->error == NULL); /* only a server accepts, and it may abort */
+    ASSERT(s->error == nullptr); /* only a server accepts, and it may abort */
     SSL_set_accept_state(s->ssl);
     SSL_set_max_cert_list(s->ssl, CHAIN_BYTES_MAX);
     SSL_set_msg_callback(s->ssl, on_message);
@@ -277,9 +277,9 @@ static const char *explain(int reason, bool is_server)
     case SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE:
         return "the client did not send a certificate";
     case SSL_R_CALLBACK_FAILED:
-        return is_server ? "the client offers too many key exchanges" : NULL;
+        return is_server ? "the client offers too many key exchanges" : nullptr;
     case SSL_R_WRONG_VERSION_NUMBER:
-        return is_server ? NULL : "the server does not use TLS on this port";
+        return is_server ? nullptr : "the server does not use TLS on this port";
     case SSL_R_UNSUPPORTED_PROTOCOL:
     case SSL_R_TLSV1_ALERT_PROTOCOL_VERSION:
         return "the client and server have no TLS version in common";
@@ -297,7 +297,7 @@ static const char *explain(int reason, bool is_server)
     case SSL_R_SSLV3_ALERT_BAD_CERTIFICATE:
         return "the peer rejected our certificate";
     default:
-        return NULL;
+        return nullptr;
     }
 }
 
@@ -338,7 +338,7 @@ static const char *explain_certificate(long verified)
         return "has the wrong extended key usage: clients require clientAuth, "
                "and servers require serverAuth";
     default:
-        return NULL;
+        return nullptr;
     }
 }
 
@@ -348,8 +348,8 @@ static char *describe_certificate(const struct tls_session *s, long verified)
 
     return mem_printf(
         "the %s certificate %s%s", SSL_is_server(s->ssl) ? "client" : "server",
-        why != NULL ? why : "was rejected: ",
-        why != NULL ? "" : X509_verify_cert_error_string(verified));
+        why != nullptr ? why : "was rejected: ",
+        why != nullptr ? "" : X509_verify_cert_error_string(verified));
 }
 
 /* The reason of a failed handshake or of an alert. */
@@ -359,17 +359,17 @@ static char *describe_error(struct tls_session *s)
     int reason = ERR_GET_REASON(tls_last_error_code());
     const char *text = explain(reason, SSL_is_server(s->ssl));
 
-    if (s->owner->unknown_ca_error != NULL &&
+    if (s->owner->unknown_ca_error != nullptr &&
         (reason == SSL_R_TLSV1_ALERT_UNKNOWN_CA ||
          (reason == SSL_R_CERTIFICATE_VERIFY_FAILED &&
           is_unknown_ca(verified)))) {
         s->has_unknown_ca = true;
         return mem_strdup(s->owner->unknown_ca_error);
     }
-    if (text == NULL && verified != X509_V_OK && s->state != SESSION_OPEN) {
+    if (text == nullptr && verified != X509_V_OK && s->state != SESSION_OPEN) {
         return describe_certificate(s, verified);
     }
-    return text != NULL ? mem_strdup(text)
+    return text != nullptr ? mem_strdup(text)
                         : mem_printf("TLS: %s", tls_last_error());
 }
 
@@ -390,7 +390,7 @@ static void clear_errors(void)
  */
 static bool check_result(struct tls_session *s, int n)
 {
-    if (s->error != NULL) { /* keep the first error, which is the clearest */
+    if (s->error != nullptr) { /* keep the first error, which is the clearest */
         return false;
     }
     switch (SSL_get_error(s->ssl, n)) {
@@ -435,12 +435,12 @@ static bool continue_handshake(struct tls_session *s)
         s->error = mem_strdup(TLS_PEER_PORT_ERROR);
         return false;
     }
-    if (n != 1 || s->error != NULL) {
+    if (n != 1 || s->error != nullptr) {
         return check_result(s, n);
     }
     cert = SSL_get0_peer_certificate(s->ssl);
     s->state = SESSION_OPEN;
-    if (SSL_is_server(s->ssl) && cert != NULL &&
+    if (SSL_is_server(s->ssl) && cert != nullptr &&
         s->owner->check == TLS_CHECK_CA) {
         s->peer_name = tls_common_name(cert);
     }
@@ -453,7 +453,7 @@ struct tls_session *tls_connect(struct tls *t, const char *host)
     const char *protocols =
         t->role == TLS_ROLE_CLIENT ? "\x02h2" TLS_ALPN_PEER_PORT : "\x02h2";
 
-    if (s->error != NULL) {
+    if (s->error != nullptr) {
         return s;
     }
     s->host = mem_strdup(host);
@@ -477,7 +477,7 @@ const char *tls_expected_host(const SSL *ssl)
 
 void tls_session_free(struct tls_session *s)
 {
-    if (s == NULL) {
+    if (s == nullptr) {
         return;
     }
     SSL_free(s->ssl);
@@ -526,7 +526,7 @@ ssize_t tls_decrypt(struct tls_session *s, const void *received, size_t size,
     int n;
 
     ASSERT(size < INT_MAX / 2);
-    if (s->error != NULL || (s->state == SESSION_NEW && size > 0 &&
+    if (s->error != nullptr || (s->state == SESSION_NEW && size > 0 &&
                              !check_first_byte(s, received))) {
         return -1;
     }
@@ -567,7 +567,7 @@ void tls_encrypt(struct tls_session *s, const void *data, size_t size,
     buffer_append(out, s->out.data, s->out.size);
     buffer_release(&s->out);
     s->out = *out;
-    if (size > 0 && s->error == NULL) {
+    if (size > 0 && s->error == nullptr) {
         int n;
 
         /* Leave space for the headers of the records. */
@@ -593,7 +593,7 @@ bool tls_has_output(const struct tls_session *s)
 
 void tls_shutdown(struct tls_session *s)
 {
-    if (s->state == SESSION_OPEN && s->error == NULL) {
+    if (s->state == SESSION_OPEN && s->error == nullptr) {
         clear_errors();
         (void)SSL_shutdown(s->ssl);
     }
@@ -608,7 +608,7 @@ bool tls_check_again(struct tls_session *s)
     STACK_OF(X509) *chain = SSL_get0_verified_chain(s->ssl);
     int verified;
 
-    if (s->owner->check != TLS_CHECK_CA || chain == NULL || s->error != NULL) {
+    if (s->owner->check != TLS_CHECK_CA || chain == nullptr || s->error != nullptr) {
         return true;
     }
     verified = tls_check_chain(s->owner, chain);
@@ -640,7 +640,7 @@ const char *tls_error(const struct tls_session *s)
 
 bool tls_has_unknown_ca(const struct tls_session *s)
 {
-    return s != NULL && s->has_unknown_ca;
+    return s != nullptr && s->has_unknown_ca;
 }
 
 /* ---- the other side ------------------------------------------------------ */
@@ -648,16 +648,16 @@ bool tls_has_unknown_ca(const struct tls_session *s)
 bool tls_peer_key(const struct tls_session *s, uint8_t hash[32])
 {
     X509 *cert = SSL_get0_peer_certificate(s->ssl);
-    unsigned char *der = NULL;
+    unsigned char *der = nullptr;
     int size;
     bool ok;
 
-    if (cert == NULL) {
+    if (cert == nullptr) {
         return false;
     }
     size = i2d_X509_PUBKEY(X509_get_X509_PUBKEY(cert), &der);
     ok = size > 0 &&
-         EVP_Digest(der, (size_t)size, hash, NULL, EVP_sha256(), NULL) == 1;
+         EVP_Digest(der, (size_t)size, hash, nullptr, EVP_sha256(), nullptr) == 1;
     OPENSSL_free(der);
     return ok;
 }

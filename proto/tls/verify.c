@@ -22,19 +22,19 @@
 char *tls_common_name(X509 *cert)
 {
     const X509_NAME *subject = X509_get_subject_name(cert);
-    unsigned char *utf8 = NULL;
-    char *name = NULL;
+    unsigned char *utf8 = nullptr;
+    char *name = nullptr;
     int i = -1, last = -1, size;
 
     while ((i = X509_NAME_get_index_by_NID(subject, NID_commonName, i)) >= 0) {
         last = i;
     }
     if (last < 0) {
-        return NULL;
+        return nullptr;
     }
     size = ASN1_STRING_to_UTF8(
         &utf8, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, last)));
-    if (size > 0 && memchr(utf8, 0, (size_t)size) == NULL) {
+    if (size > 0 && memchr(utf8, 0, (size_t)size) == nullptr) {
         name = mem_printf("%.*s", size, (const char *)utf8);
     }
     OPENSSL_free(utf8);
@@ -97,12 +97,12 @@ const char *tls_screen_certificates(struct slice body, bool is_tls_1_3)
         }
         (void)take_vector(&list, is_tls_1_3 ? 2 : 0);
     }
-    return NULL;
+    return nullptr;
 }
 
 static bool is_too_large(const EVP_PKEY *key)
 {
-    BIGNUM *exponent = NULL; /* only an RSA key has one */
+    BIGNUM *exponent = nullptr; /* only an RSA key has one */
     bool has_large_exponent =
         EVP_PKEY_get_bn_param(key, OSSL_PKEY_PARAM_RSA_E, &exponent) == 1 &&
         BN_num_bits(exponent) > EXPONENT_BITS_MAX;
@@ -119,13 +119,13 @@ static bool is_too_large(const EVP_PKEY *key)
 static bool has_relative_crl_name(const X509 *cert)
 {
     CRL_DIST_POINTS *points =
-        X509_get_ext_d2i(cert, NID_crl_distribution_points, NULL, NULL);
+        X509_get_ext_d2i(cert, NID_crl_distribution_points, nullptr, nullptr);
     bool found = false;
 
     for (int i = 0; i < sk_DIST_POINT_num(points); i++) {
         const DIST_POINT_NAME *name = sk_DIST_POINT_value(points, i)->distpoint;
 
-        found |= name != NULL && name->type != 0; /* 0 is a full name */
+        found |= name != nullptr && name->type != 0; /* 0 is a full name */
     }
     CRL_DIST_POINTS_free(points);
     return found;
@@ -142,7 +142,7 @@ int tls_verify_cost(X509_STORE_CTX *store, void *context)
         return 1;
     }
     /* OpenSSL itself rejects a key that it could not decode. */
-    if (key != NULL && is_too_large(key)) {
+    if (key != nullptr && is_too_large(key)) {
         X509_STORE_CTX_set_error(store, TLS_ERROR_LARGE_KEY);
         return 0;
     }
@@ -159,7 +159,7 @@ int tls_verify_cost(X509_STORE_CTX *store, void *context)
 
 static bool is_valid_now(const X509 *cert)
 {
-    time_t now = time(NULL);
+    time_t now = time(nullptr);
 
     return ASN1_TIME_cmp_time_t(X509_get0_notBefore(cert), now) <= 0 &&
            ASN1_TIME_cmp_time_t(X509_get0_notAfter(cert), now) > 0;
@@ -182,23 +182,23 @@ static int find_issuer(X509 **issuer, X509_STORE_CTX *store, issued_cert *cert)
     STACK_OF(X509) *named =
         X509_STORE_CTX_get1_certs(store, X509_get_issuer_name(cert));
 
-    *issuer = NULL;
+    *issuer = nullptr;
     /* Drop the errors from here on: a failed signature check is expected. */
     ERR_set_mark();
     for (int i = 0; i < sk_X509_num(named); i++) {
         X509 *ca = sk_X509_value(named, i);
 
-        if ((*issuer == NULL || is_valid_now(ca)) &&
+        if ((*issuer == nullptr || is_valid_now(ca)) &&
             X509_verify(cert, X509_get0_pubkey(ca)) == 1) {
             *issuer = ca;
         }
     }
     ERR_pop_to_mark();
-    if (*issuer != NULL) {
+    if (*issuer != nullptr) {
         X509_up_ref(*issuer);
     }
     sk_X509_pop_free(named, X509_free);
-    return *issuer != NULL;
+    return *issuer != nullptr;
 }
 
 void tls_set_chain_rules(SSL_CTX *ctx)
@@ -282,9 +282,9 @@ int tls_check_chain(const struct tls *t, STACK_OF(X509) * chain)
     bool revoked = false, trusted = false, ok;
 
     pthread_mutex_lock(t->mutex);
-    ok = store != NULL &&
-         X509_STORE_CTX_init(store, SSL_CTX_get_cert_store(t->used.ctx), NULL,
-                             NULL) == 1;
+    ok = store != nullptr &&
+         X509_STORE_CTX_init(store, SSL_CTX_get_cert_store(t->used.ctx), nullptr,
+                             nullptr) == 1;
     for (int i = 0; ok && i < sk_X509_num(chain); i++) {
         revoked |= is_in_list(store, sk_X509_value(chain, i));
         trusted |= is_trusted(store, sk_X509_value(chain, i));
@@ -302,7 +302,7 @@ int tls_check_chain(const struct tls *t, STACK_OF(X509) * chain)
 static bool has_common_name(X509 *cert, const char *name)
 {
     char *own = tls_common_name(cert);
-    bool equal = own != NULL && strcmp(own, name) == 0;
+    bool equal = own != nullptr && strcmp(own, name) == 0;
 
     free(own);
     return equal;
@@ -332,8 +332,8 @@ static bool is_for_host(X509 *cert, const char *host)
     bool found =
         url_is_ip_address(host)
             ? X509_check_ip_asc(cert, host, 0) == 1
-            : X509_check_host(cert, name, 0, HOST_FLAGS, NULL) == 1 ||
-                  X509_check_host(cert, wildcard, 0, HOST_FLAGS, NULL) == 1;
+            : X509_check_host(cert, name, 0, HOST_FLAGS, nullptr) == 1 ||
+                  X509_check_host(cert, wildcard, 0, HOST_FLAGS, nullptr) == 1;
 
     free(name);
     free(wildcard);
@@ -343,8 +343,8 @@ static bool is_for_host(X509 *cert, const char *host)
 bool tls_is_for_url(const struct tls *t, const char *url)
 {
     char *address = url_client_address(url);
-    char *host = address != NULL ? url_host(address) : NULL;
-    bool is_for = host == NULL || t->files[CERT_FILE] == NULL ||
+    char *host = address != nullptr ? url_host(address) : nullptr;
+    bool is_for = host == nullptr || t->files[CERT_FILE] == nullptr ||
                   is_for_host(SSL_CTX_get0_certificate(t->used.ctx), host);
 
     free(host);
@@ -373,7 +373,7 @@ static bool is_for_expected_host(const struct tls *t, const SSL *ssl,
     const char *host = tls_expected_host(ssl);
 
     return SSL_is_server(ssl) || t->any_host ||
-           (host != NULL && is_for_host(cert, host));
+           (host != nullptr && is_for_host(cert, host));
 }
 
 /*
@@ -383,10 +383,10 @@ static bool is_for_expected_host(const struct tls *t, const SSL *ssl,
 static bool matches_one(X509 *cert, const char *list,
                         bool (*matches)(X509 *cert, const char *name))
 {
-    char *copy = list != NULL ? mem_strdup(list) : NULL, *rest = copy, *name;
-    bool found = list == NULL;
+    char *copy = list != nullptr ? mem_strdup(list) : nullptr, *rest = copy, *name;
+    bool found = list == nullptr;
 
-    while (!found && (name = strsep(&rest, ",")) != NULL) {
+    while (!found && (name = strsep(&rest, ",")) != nullptr) {
         found = *name != '\0' && matches(cert, name);
     }
     free(copy);

@@ -88,10 +88,10 @@ static enum raft_store_status configure_connection(struct raft_store *s)
     if (rc == SQLITE_OK) {
         /* Closing must not checkpoint, because a failed store is closed too. */
         rc =
-            sqlite3_db_config(s->db, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, NULL);
+            sqlite3_db_config(s->db, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, nullptr);
     }
     if (rc == SQLITE_OK) {
-        rc = sqlite3_db_config(s->db, SQLITE_DBCONFIG_TRUSTED_SCHEMA, 0, NULL);
+        rc = sqlite3_db_config(s->db, SQLITE_DBCONFIG_TRUSTED_SCHEMA, 0, nullptr);
     }
     if (rc == SQLITE_OK) {
         rc = sqlite3_file_control(s->db, "main", SQLITE_FCNTL_PERSIST_WAL, &on);
@@ -236,7 +236,7 @@ open_file(struct raft_store *s, const struct raft_store_options *options)
     int exists = 0;
     int rc;
 
-    if (vfs == NULL) {
+    if (vfs == nullptr) {
         return store_fail(s, RAFT_STORE_IO,
                           "the requested SQLite VFS does not exist");
     }
@@ -291,7 +291,7 @@ enum raft_store_status raft_store_open(const struct raft_store_options *options,
         options->wal_pages == 0 ? WAL_PAGES_DEFAULT : options->wal_pages;
     enum raft_store_status st;
 
-    *out = NULL;
+    *out = nullptr;
     s->path = copy_text(options->path);
     s->cluster_id = options->cluster_id;
     s->member_id = options->member_id;
@@ -326,7 +326,7 @@ store_open_unchecked(const struct raft_store_options *options,
 
 void raft_store_close(struct raft_store *s)
 {
-    if (s == NULL) {
+    if (s == nullptr) {
         return;
     }
     for (int i = 0; i < N_STATEMENTS; i++) {

@@ -225,7 +225,7 @@ void raft_store_content_release(struct raft_store_content *c)
         raft_mem_free((void *)c->entries[i].data);
     }
     raft_mem_free(c->entries);
-    if (c->first_prev_index > 0 && c->configuration.servers != NULL) {
+    if (c->first_prev_index > 0 && c->configuration.servers != nullptr) {
         raft_configuration_release(&c->configuration);
     }
     *c = (struct raft_store_content){};
@@ -236,7 +236,7 @@ void raft_store_content_append(struct raft_store_content *c,
 {
     struct raft_entry copy = *e;
 
-    copy.data = e->size > 0 ? e->data : NULL;
+    copy.data = e->size > 0 ? e->data : nullptr;
     store_copy_data(&copy);
     c->entries =
         raft_mem_realloc(c->entries, c->n_entries + 1, sizeof(*c->entries));
@@ -250,7 +250,7 @@ struct raft_start raft_store_content_start(const struct raft_store_content *c)
         .first_prev_index = c->first_prev_index,
         .first_prev_term = c->first_prev_term,
         .first_prev_checksum = c->first_prev_checksum,
-        .configuration = c->first_prev_index > 0 ? &c->configuration : NULL,
+        .configuration = c->first_prev_index > 0 ? &c->configuration : nullptr,
         .entries = c->entries,
         .n_entries = c->n_entries,
         .abstain_term = c->abstain_term,

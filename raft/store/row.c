@@ -112,7 +112,7 @@ bool store_row_read(sqlite3_stmt *stmt, struct store_row *row)
                                    .term = term,
                                    .type = (enum raft_entry_type)type,
                                    .size = size,
-                                   .data = size > 0 ? data : NULL};
+                                   .data = size > 0 ? data : nullptr};
     row->one_checksum = checksum;
     return true;
 }
@@ -133,7 +133,7 @@ static bool next_of_run(struct store_row *row, struct raft_entry *e,
                              .term = h.term,
                              .type = (enum raft_entry_type)h.type,
                              .size = h.size,
-                             .data = h.size > 0 ? row->at + HEAD_SIZE : NULL};
+                             .data = h.size > 0 ? row->at + HEAD_SIZE : nullptr};
     *checksum = h.checksum;
     row->at += HEAD_SIZE + h.size;
     row->left -= HEAD_SIZE + h.size;
@@ -144,7 +144,7 @@ static bool next_of_run(struct store_row *row, struct raft_entry *e,
 bool store_row_next(struct store_row *row, struct raft_entry *e,
                     uint64_t *checksum)
 {
-    if (row->at != NULL) {
+    if (row->at != nullptr) {
         return next_of_run(row, e, checksum);
     }
     if (row->one.index == 0) { /* the only entry was read already */

@@ -16,7 +16,7 @@
  */
 static bool links(uint64_t before, const struct raft_entry *e, uint64_t after)
 {
-    return e != NULL && e->type != 0 && raft_entry_checksum(before, e) == after;
+    return e != nullptr && e->type != 0 && raft_entry_checksum(before, e) == after;
 }
 
 static const struct raft_entry *find(const struct raft_entry *entries, size_t n,
@@ -24,7 +24,7 @@ static const struct raft_entry *find(const struct raft_entry *entries, size_t n,
 {
     return n > 0 && index - entries[0].index < n
                ? &entries[index - entries[0].index]
-               : NULL;
+               : nullptr;
 }
 
 /*
@@ -65,7 +65,7 @@ static bool verify_wanted(struct raft_store_salvage *s,
     if (place == 0) {
         return verify(s->log.first_prev_checksum, own, other);
     }
-    if (before != NULL && verify(before->checksum, own, other)) {
+    if (before != nullptr && verify(before->checksum, own, other)) {
         own[-1].checksum = before->checksum;
         return true;
     }
@@ -214,7 +214,7 @@ static void read_log(struct raft_store *file, bool is_current,
     } else if (log->n_entries > 0) {
         log->entries[log->n_entries - 1].checksum = file->last_checksum;
         s->wanted = log->first_prev_index + log->n_entries;
-        (void)raft_store_salvage_offer(s, NULL, 0);
+        (void)raft_store_salvage_offer(s, nullptr, 0);
     }
 }
 

@@ -70,7 +70,7 @@ enum raft_store_status store_prepare_statements(struct raft_store *s)
     for (int i = 0; i < N_STATEMENTS; i++) {
         int rc = sqlite3_prepare_v3(s->db, STATEMENT_SQL[i], -1,
                                     SQLITE_PREPARE_PERSISTENT,
-                                    &s->statements[i], NULL);
+                                    &s->statements[i], nullptr);
 
         if (rc != SQLITE_OK) {
             return store_fail_sqlite(s, rc, "read the schema");

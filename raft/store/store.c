@@ -125,7 +125,7 @@ static enum raft_store_status status_of_sqlite(int rc)
 enum raft_store_status store_fail_sqlite(struct raft_store *s, int rc,
                                          const char *what)
 {
-    int system_errno = s->db == NULL ? 0 : sqlite3_system_errno(s->db);
+    int system_errno = s->db == nullptr ? 0 : sqlite3_system_errno(s->db);
     const char *text = sqlite3_errstr(rc);
 
     if (system_errno != 0) {
@@ -204,11 +204,11 @@ bool raft_store_is_new(const struct raft_store *s)
 
 static uint64_t file_bytes(sqlite3 *db, int which)
 {
-    sqlite3_file *file = NULL;
+    sqlite3_file *file = nullptr;
     sqlite3_int64 size = 0;
 
     if (sqlite3_file_control(db, "main", which, &file) != SQLITE_OK ||
-        file == NULL || file->pMethods == NULL ||
+        file == nullptr || file->pMethods == nullptr ||
         file->pMethods->xFileSize(file, &size) != SQLITE_OK) {
         /* An error is harmless: the size is only shown on a status page. */
         return 0;

@@ -46,7 +46,7 @@ static enum raft_store_status wal_file(struct raft_store *s,
 
     *size = 0;
     if (rc == SQLITE_OK) {
-        rc = (*file)->pMethods == NULL
+        rc = (*file)->pMethods == nullptr
                  ? SQLITE_CANTOPEN
                  : (*file)->pMethods->xFileSize(*file, size);
     }
@@ -367,7 +367,7 @@ enum raft_store_status store_grow_wal(struct raft_store *s)
     static const uint8_t zeros[RAFT_STORE_PAGE_SIZE];
     sqlite3_int64 wanted =
         WAL_HEADER_SIZE + (sqlite3_int64)s->wal_pages * 5 / 4 * WAL_FRAME_SIZE;
-    sqlite3_file *file = NULL;
+    sqlite3_file *file = nullptr;
     sqlite3_int64 size = 0;
     enum raft_store_status st = wal_file(s, &file, &size);
     int rc;

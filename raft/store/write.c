@@ -236,7 +236,7 @@ static enum raft_store_status write_batch(struct raft_store *s,
 {
     enum raft_store_status st = RAFT_STORE_OK;
 
-    if (b->restore != NULL) {
+    if (b->restore != nullptr) {
         st = restore_log(s, b->restore);
     }
     if (st == RAFT_STORE_OK && b->truncate_from != 0) {
@@ -245,7 +245,7 @@ static enum raft_store_status write_batch(struct raft_store *s,
     for (size_t i = 0; st == RAFT_STORE_OK && i < b->n_entries; i++) {
         st = append_entry(s, &b->entries[i]);
     }
-    if (b->hard_state != NULL) {
+    if (b->hard_state != nullptr) {
         s->hard_state = *b->hard_state;
     }
     return st;
@@ -275,7 +275,7 @@ enum raft_store_status raft_store_write_ready(struct raft_store *s,
         .truncate_from = rd->truncate_from,
         .entries = rd->entries,
         .n_entries = rd->n_entries,
-        .hard_state = rd->hard_state_changed ? &rd->hard_state : NULL,
+        .hard_state = rd->hard_state_changed ? &rd->hard_state : nullptr,
     };
 
     return rd->batch != 0 ? raft_store_write(s, &batch, 1) : RAFT_STORE_OK;
@@ -310,7 +310,7 @@ enum raft_store_status raft_store_fill(struct raft_store *s,
                                         .configuration = c->configuration,
                                         .checksum = c->first_prev_checksum};
     const struct raft_store_batch b = {.restore =
-                                           start.index > 0 ? &start : NULL,
+                                           start.index > 0 ? &start : nullptr,
                                        .entries = c->entries,
                                        .n_entries = c->n_entries,
                                        .hard_state = &c->hard_state};

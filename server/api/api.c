@@ -66,7 +66,7 @@ struct api *api_new(struct rpc_loop *loop, struct node *node,
     s->tokens = tokens_new(c.login.token, c.login.token_ttl_s,
                            c.service.cluster_id, error, sizeof(error));
     /* A key file of --auth-token has changed since options.c checked it. */
-    if (s->tokens == NULL) {
+    if (s->tokens == nullptr) {
         log_die("--auth-token: %s", error);
     }
     s->heartbeats = heartbeats_new(s);
@@ -81,12 +81,12 @@ struct api *api_new(struct rpc_loop *loop, struct node *node,
 
 void api_free(struct api *api)
 {
-    if (api == NULL) {
+    if (api == nullptr) {
         return;
     }
     publisher_stop(&api->publisher, &api->service);
     canceled_writes_stop(&api->writes);
-    node_on_permissions(api->service.node, NULL, NULL);
+    node_on_permissions(api->service.node, nullptr, nullptr);
     watch_streams_free(api->watches);
     storage_calls_stop(&api->storage);
     stats_free(api->stats);
@@ -125,12 +125,12 @@ void api_serve(struct api *api, struct rpc_server *server)
         void *state;
     } services[] = {
         {&auth_service, &api->logins},
-        {&kv_service, NULL},
-        {&guard_service, NULL},
-        {&history_service, NULL},
+        {&kv_service, nullptr},
+        {&guard_service, nullptr},
+        {&history_service, nullptr},
         {&lease_service, &api->keep_alives},
         {&pawl_lease_service, &api->keep_alives},
-        {&cluster_service, NULL},
+        {&cluster_service, nullptr},
         {&stats_service, api->stats},
         {&maintenance_service, &api->moves},
         {&storage_service, &api->storage},
@@ -145,7 +145,7 @@ void api_serve(struct api *api, struct rpc_server *server)
 
     s->server = server;
     rpc_server_on_unavailable(server, redirect_text);
-    if (s->parts->quorum != NULL) {
+    if (s->parts->quorum != nullptr) {
         rpc_server_set_detail(server, quorum_detail, s->parts->quorum);
     }
     api->bindings = mem_alloc(ARRAY_LENGTH(services), sizeof(api->bindings[0]));

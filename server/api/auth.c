@@ -194,7 +194,7 @@ struct password_call {
 
 static void erase_password(const struct password_call *p)
 {
-    if (p->password != NULL) {
+    if (p->password != nullptr) {
         explicit_bzero(p->password, strlen(p->password));
     }
 }
@@ -215,7 +215,7 @@ static void start_hashing(struct password_call *p,
     p->task =
         passwords_hash(l->passwords, login, password, p->expected, done, p);
     explicit_bzero(password, strlen(password));
-    if (p->task == NULL) {
+    if (p->task == nullptr) {
         erase_password(p);
         rpc_call_report_rejected(p->call, TOO_MANY_LOGINS);
         rpc_call_fail(p->call, ST_OVERLOADED);
@@ -229,7 +229,7 @@ static void set_hash(void *context, const char *hash)
 {
     struct password_call *p = context;
 
-    rpc_call_set_context(p->call, NULL);
+    rpc_call_set_context(p->call, nullptr);
     *p->hash = arena_printf(rpc_call_arena(p->call), "%s", hash);
     p->propose(p->call, rpc_call_request(p->call));
 }
@@ -248,7 +248,7 @@ static void hash_new(struct rpc_call *c, char *password, char **hash,
     p->call = c;
     p->hash = hash;
     p->propose = propose_request;
-    start_hashing(p, NULL, password, set_hash);
+    start_hashing(p, nullptr, password, set_hash);
 }
 
 /* As in etcd, UserAdd ignores the field hashedPassword of the request. */
@@ -259,7 +259,7 @@ static void on_user_add(struct rpc_call *c, const void *m)
 
     if (!check_name(c, rq->name)) {
         explicit_bzero(rq->password, strlen(rq->password));
-    } else if (rq->options != NULL && rq->options->no_password) {
+    } else if (rq->options != nullptr && rq->options->no_password) {
         explicit_bzero(rq->password, strlen(rq->password));
         propose_user_add(c, m);
     } else {
@@ -288,7 +288,7 @@ static void change_unless_same(void *context, const char *hash)
 {
     const struct password_call *p = context;
 
-    rpc_call_set_context(p->call, NULL);
+    rpc_call_set_context(p->call, nullptr);
     if (strcmp(hash, p->expected) == 0) {
         erase_password(p);
         reply_unchanged(p->call);
@@ -308,7 +308,7 @@ static void serve_change_password(struct rpc_call *c, const void *m)
         (Etcdserverpb__AuthUserChangePasswordRequest *)m;
     const struct auth_user *u = auth_find_user(service_auth(c), rq->name);
     bool may_be_same =
-        u != NULL && u->password[0] != '\0' && caller_permits(c) == ST_OK;
+        u != nullptr && u->password[0] != '\0' && caller_permits(c) == ST_OK;
     struct password_call *p = arena_alloc(rpc_call_arena(c), sizeof(*p));
 
     if (rq->password[0] == '\0') {
@@ -321,7 +321,7 @@ static void serve_change_password(struct rpc_call *c, const void *m)
         p->call = c;
         p->expected = arena_printf(rpc_call_arena(c), "%s", u->password);
         p->password = arena_printf(rpc_call_arena(c), "%s", rq->password);
-        start_hashing(p, NULL, rq->password, change_unless_same);
+        start_hashing(p, nullptr, rq->password, change_unless_same);
     } else {
         change_password(c, rq->password);
     }
@@ -336,7 +336,7 @@ static void on_change_password(struct rpc_call *c, const void *m)
         rq->hashedpassword =
             password_decode_hash(rq->hashedpassword, rpc_call_arena(c));
     }
-    if (rq->hashedpassword == NULL) {
+    if (rq->hashedpassword == nullptr) {
         rpc_call_fail(c, ST_NO_PASSWORD_USER);
         return;
     }
@@ -357,7 +357,7 @@ static void reply_token(struct rpc_call *c, const struct apply_result *result)
         tokens_issue(s->tokens, applier_auth(s->applier), who,
                      applier_index(s->applier), caller_clock_for_tokens(s));
 
-    if (token == NULL) {
+    if (token == nullptr) {
         rpc_call_fail(c, ST_AUTH_VERIFY_ONLY);
         return;
     }
@@ -384,7 +384,7 @@ static void log_wrong_password(const struct password_call *p)
     struct logins *l = service_state(p->call);
     const char *reason = "login attempt for an unknown user";
 
-    if (auth_find_user(service_auth(p->call), p->who.user) != NULL) {
+    if (auth_find_user(service_auth(p->call), p->who.user) != nullptr) {
         reason = arena_printf(rpc_call_arena(p->call),
                               "wrong password for user %.64s", p->who.user);
     }
@@ -399,8 +399,8 @@ static void check_password(void *context, const char *hash)
     const struct auth *a = service_auth(p->call);
     enum status st = p->deferred_error;
 
-    rpc_call_set_context(p->call, NULL);
-    if (hash == NULL) {
+    rpc_call_set_context(p->call, nullptr);
+    if (hash == nullptr) {
         rpc_call_report_rejected(p->call, TOO_MANY_LOGINS);
         st = ST_OVERLOADED;
     }
@@ -451,9 +451,9 @@ static void start_login(struct rpc_call *c, char *password)
     p->call = c;
     p->who = (struct auth_subject){rq->name, auth_revision(a)};
     p->password = arena_copy(rpc_call_arena(c), password, strlen(password) + 1);
-    if (u == NULL || u->password[0] == '\0') {
+    if (u == nullptr || u->password[0] == '\0') {
         p->deferred_error =
-            u != NULL && u->no_password ? ST_NO_PASSWORD_USER : ST_AUTH_FAILED;
+            u != nullptr && u->no_password ? ST_NO_PASSWORD_USER : ST_AUTH_FAILED;
         /* Check against a dummy hash, so that the failure takes as long as a
          * wrong password. */
         p->expected = passwords_dummy_hash(l->passwords);
@@ -494,8 +494,8 @@ static bool may_see(struct rpc_call *c, const char *user, const char *role)
 
     if (st == ST_PERMISSION_DENIED) {
         u = auth_find_user(a, who.user);
-        if ((user != NULL && strcmp(who.user, user) == 0) ||
-            (role != NULL && auth_user_has_role(u, role))) {
+        if ((user != nullptr && strcmp(who.user, user) == 0) ||
+            (role != nullptr && auth_user_has_role(u, role))) {
             return true;
         }
     }
@@ -519,10 +519,10 @@ static void serve_user_get(struct rpc_call *c, const void *m)
     Etcdserverpb__AuthUserGetResponse rs =
         ETCDSERVERPB__AUTH_USER_GET_RESPONSE__INIT;
 
-    if (!may_see(c, name, NULL)) {
+    if (!may_see(c, name, nullptr)) {
         return;
     }
-    if (u == NULL) {
+    if (u == nullptr) {
         rpc_call_fail(c, ST_USER_NOT_FOUND);
         return;
     }
@@ -542,7 +542,7 @@ static void serve_user_list(struct rpc_call *c, const void *m)
     const struct auth_user *users = auth_users(service_auth(c), &rs.n_users);
 
     (void)m; /* the request has no fields */
-    if (!may_see(c, NULL, NULL) ||
+    if (!may_see(c, nullptr, nullptr) ||
         !charge_items(c, rs.n_users, serve_user_list)) {
         return;
     }
@@ -557,17 +557,17 @@ static void serve_user_list(struct rpc_call *c, const void *m)
 static void serve_role_get(struct rpc_call *c, const void *m)
 {
     static const struct auth_permission everything = {
-        {NULL, 0}, {(const uint8_t *)"", 1}, AUTH_READ | AUTH_WRITE};
+        {nullptr, 0}, {(const uint8_t *)"", 1}, AUTH_READ | AUTH_WRITE};
     const char *name = ((const Etcdserverpb__AuthRoleGetRequest *)m)->role;
     const struct auth_role *r = auth_find_role(service_auth(c), name);
     Etcdserverpb__AuthRoleGetResponse rs =
         ETCDSERVERPB__AUTH_ROLE_GET_RESPONSE__INIT;
     const struct auth_permission *list;
 
-    if (!may_see(c, NULL, name)) {
+    if (!may_see(c, nullptr, name)) {
         return;
     }
-    if (r == NULL) {
+    if (r == nullptr) {
         rpc_call_fail(c, ST_ROLE_NOT_FOUND);
         return;
     }
@@ -591,7 +591,7 @@ static void serve_role_list(struct rpc_call *c, const void *m)
     const struct auth_role *roles = auth_roles(service_auth(c), &rs.n_roles);
 
     (void)m; /* the request has no fields */
-    if (!may_see(c, NULL, NULL) ||
+    if (!may_see(c, nullptr, nullptr) ||
         !charge_items(c, rs.n_roles, serve_role_list)) {
         return;
     }
@@ -619,7 +619,7 @@ static enum status check_change(struct rpc_call *c, const void *m)
                   etcdserverpb__auth_##type##_request, METHOD_VOTER,           \
                   check_change, handler)
 #define READ(name, type, handler)                                              \
-    ETCD_METHOD("Auth/" name, type##_request, METHOD_READ, NULL, handler)
+    ETCD_METHOD("Auth/" name, type##_request, METHOD_READ, nullptr, handler)
 
 static const struct method methods[] = {
     CHANGE("AuthEnable", enable, on_enable),

@@ -66,7 +66,7 @@ static void serve_list(struct rpc_call *c, const void *m)
 static void reply_list(struct rpc_call *c, raft_id member)
 {
     (void)member; /* the response lists all members */
-    serve_list(c, NULL);
+    serve_list(c, nullptr);
 }
 
 /* pawl's AddResponse has the same encoding as MemberAddResponse. */
@@ -179,7 +179,7 @@ static void on_promote(struct rpc_call *c, const void *m)
 
     change.kind = PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__PROMOTE;
     change.id = id;
-    if (known != NULL) {
+    if (known != nullptr) {
         membership_promotion(ms, known, &change);
     }
     write_members(c, &change, reply_list);
@@ -225,19 +225,19 @@ static void on_replace(struct rpc_call *c, const void *m)
 
 /* A change is proposed after a read index: see write_members(). */
 static const struct method methods[] = {
-    ETCD_METHOD("Cluster/MemberList", member_list_request, METHOD_VOTER, NULL,
+    ETCD_METHOD("Cluster/MemberList", member_list_request, METHOD_VOTER, nullptr,
                 on_list),
     CHANGE_METHOD("/etcdserverpb.Cluster/MemberAdd",
                   etcdserverpb__member_add_request, METHOD_READ, check_add,
                   on_add),
     CHANGE_METHOD("/etcdserverpb.Cluster/MemberRemove",
-                  etcdserverpb__member_remove_request, METHOD_READ, NULL,
+                  etcdserverpb__member_remove_request, METHOD_READ, nullptr,
                   on_remove),
     CHANGE_METHOD("/etcdserverpb.Cluster/MemberUpdate",
                   etcdserverpb__member_update_request, METHOD_READ,
                   check_update, on_update),
     CHANGE_METHOD("/etcdserverpb.Cluster/MemberPromote",
-                  etcdserverpb__member_promote_request, METHOD_READ, NULL,
+                  etcdserverpb__member_promote_request, METHOD_READ, nullptr,
                   on_promote),
     CHANGE_METHOD("/pawl.v1.Cluster/Add", pawl__v1__add_request, METHOD_READ,
                   check_pawl_add, on_pawl_add),

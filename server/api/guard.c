@@ -50,7 +50,7 @@ static void on_remove(struct rpc_call *c, const void *m)
 {
     const Pawl__V1__RemoveGuardRequest *rq = m;
 
-    change(c, rq->prefix, (ProtobufCBinaryData){0, NULL});
+    change(c, rq->prefix, (ProtobufCBinaryData){0, nullptr});
 }
 
 /* The state of a List call. list.next is the last prefix that was listed. It
@@ -103,7 +103,7 @@ static const struct method methods[] = {
     METHOD("/pawl.v1.Guards/Remove", pawl__v1__remove_guard_request,
            METHOD_WRITE, service_check_request_size, on_remove),
     METHOD("/pawl.v1.Guards/List", pawl__v1__list_guards_request, METHOD_READ,
-           NULL, serve_list),
+           nullptr, serve_list),
 };
 
 const struct method_table guard_service = {methods, ARRAY_LENGTH(methods)};

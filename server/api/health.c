@@ -33,7 +33,7 @@ static serving_status find_status(const struct service *s)
     bool has_leader = raft_leader(node_raft(s->node)) != 0;
 
     node_stay_in_sync(s->node);
-    if (!has_leader || node_disk_fault(s->node) != NULL ||
+    if (!has_leader || node_disk_fault(s->node) != nullptr ||
         node_check_stale(s->node) != ST_OK) {
         return STATUS(NOT_SERVING);
     }
@@ -67,7 +67,7 @@ static void reply(struct rpc_call *c, serving_status status)
 {
     Grpc__Health__V1__HealthCheckResponse rs = response_with(status);
 
-    rpc_call_set_context(c, NULL);
+    rpc_call_set_context(c, nullptr);
     rpc_call_reply(c, &rs.base);
 }
 
@@ -149,7 +149,7 @@ static void on_watch_close(struct rpc_call *c)
 {
     struct health_watch *w = rpc_call_context(c);
 
-    if (w != NULL) {
+    if (w != nullptr) {
         LIST_REMOVE(w, link);
     }
 }
@@ -180,7 +180,7 @@ void health_watches_stop(struct health_watches *hw)
 {
     struct health_watch *w;
 
-    while ((w = LIST_FIRST(&hw->all)) != NULL) {
+    while ((w = LIST_FIRST(&hw->all)) != nullptr) {
         LIST_REMOVE(w, link);
         rpc_call_fail(w->call, ST_STOPPED);
     }

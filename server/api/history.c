@@ -100,7 +100,7 @@ static bool add_changes(struct page *p, struct slice key, uint32_t number)
             return false;
         }
         change.key_number = number;
-        if (p->cursor != NULL) {
+        if (p->cursor != nullptr) {
             add_change(p->cursor, applier_kv(p->service->applier), key, &change,
                        sub);
         }
@@ -116,7 +116,7 @@ static bool add_all_changes(struct page *p, struct slice key, uint32_t number)
 {
     struct page counter = *p;
 
-    counter.cursor = NULL;
+    counter.cursor = nullptr;
     return add_changes(&counter, key, number) && add_changes(p, key, number);
 }
 
@@ -255,7 +255,7 @@ static const struct method methods[] = {
     METHOD("/pawl.v1.History/Changes", pawl__v1__changes_request, METHOD_READ,
            check_changes, on_changes),
     METHOD("/pawl.v1.History/RevisionAt", pawl__v1__revision_at_request,
-           METHOD_READ, NULL, on_revision_at),
+           METHOD_READ, nullptr, on_revision_at),
 };
 
 const struct method_table history_service = {methods, ARRAY_LENGTH(methods)};

@@ -29,14 +29,14 @@ static const char *unsupported_in_stream(const Etcdserverpb__RangeRequest *rq)
         rq->min_create_revision != 0 || rq->max_create_revision != 0) {
         return "RangeStream does not support revision filters";
     }
-    return NULL;
+    return nullptr;
 }
 
 static void on_range_stream(struct rpc_call *c, const void *m)
 {
     const Etcdserverpb__RangeRequest *rq = m;
 
-    if (unsupported_in_stream(rq) != NULL) {
+    if (unsupported_in_stream(rq) != nullptr) {
         rpc_call_finish(c, GRPC_UNIMPLEMENTED, unsupported_in_stream(rq));
     } else {
         read_keys(c, rq->serializable ? READ_SERIALIZABLE : READ_LINEARIZABLE,
@@ -53,7 +53,7 @@ static void reply_with_prev_kvs(struct rpc_call *c, const ProtobufCMessage *rs,
                                 Etcdserverpb__ResponseHeader **header,
                                 const struct apply_result *result)
 {
-    if (result->prev_kvs.rq != NULL) {
+    if (result->prev_kvs.rq != nullptr) {
         cursor_add_range(response_start(c, rs, header, result->revision, true),
                          &result->prev_kvs);
     } else {

@@ -135,7 +135,7 @@ struct keep_alive_stream {
  */
 static bool can_start(const struct keep_alive_stream *ks)
 {
-    return ks->first_waiting != NULL &&
+    return ks->first_waiting != nullptr &&
            (ks->n_started == 0 ||
             ks->n_started + ks->all->n_started < STARTED_KEEP_ALIVES_MAX);
 }
@@ -241,7 +241,7 @@ static void send_in_order(struct keep_alive_stream *ks)
 {
     struct keep_alive *k;
 
-    while ((k = TAILQ_FIRST(&ks->list)) != NULL &&
+    while ((k = TAILQ_FIRST(&ks->list)) != nullptr &&
            k->state == KEEP_ALIVE_DONE) {
         uint64_t waited_s =
             (node_now_ms(ks->service->node) - k->done_ms) / 1000;
@@ -255,7 +255,7 @@ static void send_in_order(struct keep_alive_stream *ks)
     }
     if (ks->half_closed && TAILQ_EMPTY(&ks->list)) {
         release_stream(ks);
-        rpc_call_finish(ks->call, GRPC_OK, NULL);
+        rpc_call_finish(ks->call, GRPC_OK, nullptr);
     }
 }
 
@@ -327,7 +327,7 @@ static void on_keep_alive(struct rpc_call *c, const ProtobufCMessage *m)
     k->query.id = rq->id;
     k->query.done = keep_alive_done;
     TAILQ_INSERT_TAIL(&ks->list, k, link);
-    if (ks->first_waiting == NULL) {
+    if (ks->first_waiting == nullptr) {
         ks->first_waiting = k;
     }
     if (can_start(ks)) {
@@ -357,7 +357,7 @@ void keep_alives_fail_stale(struct keep_alives *all, enum status st)
 {
     struct keep_alive_stream *ks;
 
-    while ((ks = LIST_FIRST(&all->leader_streams)) != NULL) {
+    while ((ks = LIST_FIRST(&all->leader_streams)) != nullptr) {
         fail_stream(ks, st);
     }
 }
@@ -432,7 +432,7 @@ static void time_to_live_done(struct node_lease_query *query, enum status st,
     const Etcdserverpb__LeaseTimeToLiveRequest *rq =
         (const Etcdserverpb__LeaseTimeToLiveRequest *)rpc_call_request(c);
 
-    rpc_call_set_context(c, NULL);
+    rpc_call_set_context(c, nullptr);
     etcdserverpb__lease_time_to_live_response__init(&t->head);
     t->head.id = rq->id;
     t->head.ttl = ttl_s;
@@ -520,8 +520,8 @@ static size_t list_leases(struct cursor_list *l, struct buffer *out,
     while (sorter_count(&l->sorter) > 0 && work < work_max) {
         const struct lease_expiry *e = sorter_next(&l->sorter);
 
-        work += e != NULL ? 1 : SORTER_WORK;
-        if (e != NULL) {
+        work += e != nullptr ? 1 : SORTER_WORK;
+        if (e != nullptr) {
             lease.id = e->id;
             pack_item(out, FIELD_LEASES, &lease.base);
         }
@@ -547,21 +547,21 @@ static void on_leases(struct rpc_call *c, const void *m)
 }
 
 static const struct method methods[] = {
-    ETCD_METHOD("Lease/LeaseGrant", lease_grant_request, METHOD_WRITE, NULL,
+    ETCD_METHOD("Lease/LeaseGrant", lease_grant_request, METHOD_WRITE, nullptr,
                 on_grant),
     METHOD("/pawl.v1.Session/Open", etcdserverpb__lease_grant_request,
-           METHOD_WRITE, NULL, on_open_session),
-    ETCD_METHOD("Lease/LeaseRevoke", lease_revoke_request, METHOD_WRITE, NULL,
+           METHOD_WRITE, nullptr, on_open_session),
+    ETCD_METHOD("Lease/LeaseRevoke", lease_revoke_request, METHOD_WRITE, nullptr,
                 on_revoke),
     METHOD_WITH("/etcdserverpb.Lease/LeaseKeepAlive",
-                etcdserverpb__lease_keep_alive_request, METHOD_VOTER, NULL,
+                etcdserverpb__lease_keep_alive_request, METHOD_VOTER, nullptr,
                 on_keep_alive_open, .client_streams = true,
                 .on_open = method_dispatch_stream, .on_message = on_keep_alive,
                 .on_half_close = on_keep_alive_half_close,
                 .on_close = on_keep_alive_close),
     ETCD_METHOD("Lease/LeaseTimeToLive", lease_time_to_live_request,
-                METHOD_VOTER, NULL, on_time_to_live),
-    ETCD_METHOD("Lease/LeaseLeases", lease_leases_request, METHOD_READ, NULL,
+                METHOD_VOTER, nullptr, on_time_to_live),
+    ETCD_METHOD("Lease/LeaseLeases", lease_leases_request, METHOD_READ, nullptr,
                 on_leases),
 };
 

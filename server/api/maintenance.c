@@ -126,7 +126,7 @@ static void on_alarm(struct rpc_call *c, const void *m)
  */
 static void add_error(Etcdserverpb__StatusResponse *rs, const char *text)
 {
-    if (text != NULL) {
+    if (text != nullptr) {
         rs->errors[rs->n_errors++] = (char *)(uintptr_t)text;
     }
 }
@@ -138,7 +138,7 @@ static void on_status(struct rpc_call *c, const void *m)
     Etcdserverpb__StatusResponse rs = ETCDSERVERPB__STATUS_RESPONSE__INIT;
     Etcdserverpb__DowngradeInfo downgrade = ETCDSERVERPB__DOWNGRADE_INFO__INIT;
     const char *problem =
-        s->parts->quorum != NULL ? quorum_problem(s->parts->quorum) : NULL;
+        s->parts->quorum != nullptr ? quorum_problem(s->parts->quorum) : nullptr;
     Etcdserverpb__AlarmResponse alarms = ETCDSERVERPB__ALARM_RESPONSE__INIT;
     struct arena *arena = rpc_call_arena(c);
 
@@ -164,7 +164,7 @@ static void on_status(struct rpc_call *c, const void *m)
     rs.islearner = service_is_learner(s);
     list_alarms(s, c, ETCDSERVERPB__ALARM_TYPE__NONE, &alarms);
     rs.errors = arena_alloc(arena, (4 + alarms.n_alarms) * sizeof(char *));
-    add_error(&rs, rs.leader == 0 ? status_text(ST_NO_LEADER) : NULL);
+    add_error(&rs, rs.leader == 0 ? status_text(ST_NO_LEADER) : nullptr);
     add_error(&rs, problem);
     add_error(&rs, stats_catch_up_message(s, arena));
     for (size_t i = 0; i < alarms.n_alarms; i++) {
@@ -236,7 +236,7 @@ static void on_snapshot(struct rpc_call *c, const void *m)
     struct service *s = service_of(c);
 
     (void)m; /* the request has no fields */
-    if (s->parts->snapshots == NULL) {
+    if (s->parts->snapshots == nullptr) {
         rpc_call_finish(c, GRPC_UNIMPLEMENTED,
                         "pawl: this member cannot serve backups");
         return;
@@ -292,7 +292,7 @@ static void log_move(const struct service *s, const struct move_call *mc)
              "transferring leadership to %s, at the request of client %s%s",
              members_label(applier_member_set(s->applier), mc->target).text,
              rpc_call_peer(mc->call),
-             user != NULL
+             user != nullptr
                  ? arena_printf(arena, " (user \"%s\")",
                                 arena_printable(arena, slice_of_text(user)))
                  : "");
@@ -327,7 +327,7 @@ void leader_moves_tick(struct leader_moves *moves, struct service *s)
     raft_id leader = raft_leader(node_raft(s->node));
     struct move_call *mc, *next;
 
-    for (mc = LIST_FIRST(&moves->calls); mc != NULL; mc = next) {
+    for (mc = LIST_FIRST(&moves->calls); mc != nullptr; mc = next) {
         enum status st = mc->deadline_ms == 0 ? start_move(s, mc) : ST_OK;
 
         next = LIST_NEXT(mc, link);
@@ -347,10 +347,10 @@ void leader_moves_tick(struct leader_moves *moves, struct service *s)
 }
 
 static const struct method methods[] = {
-    ETCD_METHOD("Maintenance/Status", status_request, METHOD_ANY_MEMBER, NULL,
+    ETCD_METHOD("Maintenance/Status", status_request, METHOD_ANY_MEMBER, nullptr,
                 on_status),
     CHANGE_METHOD("/etcdserverpb.Maintenance/Alarm",
-                  etcdserverpb__alarm_request, METHOD_ANY_MEMBER, NULL,
+                  etcdserverpb__alarm_request, METHOD_ANY_MEMBER, nullptr,
                   on_alarm),
     ETCD_METHOD("Maintenance/Downgrade", downgrade_request, METHOD_ANY_MEMBER,
                 check_downgrade, on_downgrade),
@@ -359,7 +359,7 @@ static const struct method methods[] = {
                   queue_move),
     METHOD_WITH(
         "/etcdserverpb.Maintenance/Snapshot", etcdserverpb__snapshot_request,
-        METHOD_ANY_MEMBER, NULL, on_snapshot, .server_streams = true,
+        METHOD_ANY_MEMBER, nullptr, on_snapshot, .server_streams = true,
         .on_message = method_dispatch, .on_close = snapshots_backup_closed),
 };
 

@@ -83,7 +83,7 @@ static void cancel(struct call_context *context)
     struct renew_call *rc = (struct renew_call *)context;
     struct renewal *r, *next;
 
-    for (r = LIST_FIRST(&rc->started); r != NULL; r = next) {
+    for (r = LIST_FIRST(&rc->started); r != nullptr; r = next) {
         next = LIST_NEXT(r, link);
         node_lease_cancel(&r->query);
         renewal_free(r);
@@ -91,7 +91,7 @@ static void cancel(struct call_context *context)
     ASSERT(rc->n_started == 0);
     task_dequeue(&rc->starter);
     looptimer_free(rc->stall_timer);
-    rpc_call_set_context(rc->call, NULL);
+    rpc_call_set_context(rc->call, nullptr);
 }
 
 static void respond(struct renew_call *rc)
@@ -134,7 +134,7 @@ static void wait_for_more(struct renew_call *rc)
     const struct service *s = service_of(rc->call);
 
     if (!rc->has_result) {
-        ASSERT(rc->stall_timer == NULL);
+        ASSERT(rc->stall_timer == nullptr);
         rc->stall_timer =
             looptimer_new(rpc_loop_base(s->loop), respond_if_stalled, rc);
         looptimer_repeat(rc->stall_timer,

@@ -16,7 +16,7 @@ static bool is_published(const struct service *s)
     const struct members *ms = applier_member_set(s->applier);
     const struct member *m = members_find(ms, self->id);
 
-    if (m == NULL) {
+    if (m == nullptr) {
         /* Nothing can be published: this process is not a member (yet). */
         return true;
     }
@@ -57,7 +57,7 @@ static void reject_promotion(const struct service *s)
 {
     const struct member *m = service_own_member(s);
 
-    if (s->config.is_read_replica && m != NULL && m->auto_promote) {
+    if (s->config.is_read_replica && m != nullptr && m->auto_promote) {
         log_die("--read-replica: this member was added as a voting member. "
                 "Start it without the flag, or remove the member, delete its "
                 "data, and add it again with 'pawlctl member add --learner'");

@@ -59,7 +59,7 @@ struct storage_call {
 
 static void call_free(struct storage_call *t)
 {
-    if (t->owner != NULL) {
+    if (t->owner != nullptr) {
         LIST_REMOVE(t, link);
     }
     budget_subtract(t->memory, sizeof(*t));
@@ -71,7 +71,7 @@ static void call_cancel(struct call_context *w)
     struct storage_call *t = (struct storage_call *)w;
 
     if (t->in_step) {
-        t->call = NULL; /* step_done() frees it */
+        t->call = nullptr; /* step_done() frees it */
     } else {
         call_free(t);
     }
@@ -100,7 +100,7 @@ static struct rpc_call *call_end(struct storage_call *t)
 {
     struct rpc_call *c = t->call;
 
-    rpc_call_set_context(c, NULL);
+    rpc_call_set_context(c, nullptr);
     call_free(t);
     return c;
 }
@@ -123,10 +123,10 @@ static void step_done(void *context)
     struct storage_call *t = context;
 
     t->in_step = false;
-    if (t->owner != NULL) {
+    if (t->owner != nullptr) {
         t->owner->has_step = false;
     }
-    if (t->owner == NULL || t->call == NULL) {
+    if (t->owner == nullptr || t->call == nullptr) {
         call_free(t);
         return;
     }
@@ -169,7 +169,7 @@ void storage_calls_tick(struct storage_calls *calls)
 {
     struct storage_call *t, *next;
 
-    for (t = LIST_FIRST(&calls->list); t != NULL; t = next) {
+    for (t = LIST_FIRST(&calls->list); t != nullptr; t = next) {
         next = LIST_NEXT(t, link);
         if (!t->in_step) {
             resume_or_write(t);
@@ -181,9 +181,9 @@ void storage_calls_stop(struct storage_calls *calls)
 {
     struct storage_call *t;
 
-    while ((t = LIST_FIRST(&calls->list)) != NULL) {
+    while ((t = LIST_FIRST(&calls->list)) != nullptr) {
         LIST_REMOVE(t, link);
-        t->owner = NULL;
+        t->owner = nullptr;
         if (!t->in_step) {
             call_free(t);
         }
@@ -365,14 +365,14 @@ static void on_defragment(struct rpc_call *c, const void *m)
 }
 
 static const struct method methods[] = {
-    ETCD_METHOD("KV/Compact", compaction_request, METHOD_WRITE, NULL,
+    ETCD_METHOD("KV/Compact", compaction_request, METHOD_WRITE, nullptr,
                 on_compact),
-    ETCD_METHOD("Maintenance/Hash", hash_request, METHOD_ANY_MEMBER, NULL,
+    ETCD_METHOD("Maintenance/Hash", hash_request, METHOD_ANY_MEMBER, nullptr,
                 on_hash),
-    ETCD_METHOD("Maintenance/HashKV", hash_kvrequest, METHOD_ANY_MEMBER, NULL,
+    ETCD_METHOD("Maintenance/HashKV", hash_kvrequest, METHOD_ANY_MEMBER, nullptr,
                 on_hash_kv),
     ETCD_METHOD("Maintenance/Defragment", defragment_request, METHOD_ANY_MEMBER,
-                NULL, on_defragment),
+                nullptr, on_defragment),
 };
 
 const struct method_table storage_service = {methods, ARRAY_LENGTH(methods)};

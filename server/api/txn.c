@@ -51,7 +51,7 @@ static const ProtobufCMessage *message_of(const Etcdserverpb__ResponseOp *op)
     case ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_DELETE_RANGE:
         return &op->response_delete_range->base;
     default: /* a nested transaction, or an empty operation */
-        return NULL;
+        return nullptr;
     }
 }
 
@@ -72,7 +72,7 @@ static void add_responses(struct cursor *cursor,
         Etcdserverpb__TxnResponse one = ETCDSERVERPB__TXN_RESPONSE__INIT;
         struct cursor_part *outer, *inner;
 
-        if (*deferred == NULL ||
+        if (*deferred == nullptr ||
             (!is_nested && (*deferred)->response != (const void *)m)) {
             /* The response op is complete, so it is added as it is. */
             one.responses = &rs->responses[i];
@@ -110,7 +110,7 @@ static void respond(struct rpc_call *c, const struct txn_result *result,
     const struct txn_deferred *deferred = result->deferred;
     Etcdserverpb__TxnResponse rs = result->response, *envelope;
 
-    if (deferred == NULL) {
+    if (deferred == nullptr) {
         rs.header = service_header(c, revision);
         rpc_call_reply(c, &rs.base);
         return;
@@ -120,7 +120,7 @@ static void respond(struct rpc_call *c, const struct txn_result *result,
     add_responses(response_start(c, &envelope->base, &envelope->header,
                                  revision, was_applied),
                   &rs, &deferred);
-    ASSERT(deferred == NULL);
+    ASSERT(deferred == nullptr);
     response_charge_memory(c);
 }
 
@@ -186,7 +186,7 @@ static size_t execute_again(struct deferred_read *retry)
         kv_cache_add_fetched(kv, history_batch_pairs(t->batch));
     }
     history_batch_free(t->batch);
-    rpc_call_set_context(retry->call, NULL);
+    rpc_call_set_context(retry->call, nullptr);
     execute(retry->call, t->n_fetches);
     return work;
 }

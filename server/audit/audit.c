@@ -133,7 +133,7 @@ static void run(void *context, const struct job_list *jobs)
 
 static const char *name_of(const struct audit *a)
 {
-    return a->path != NULL ? a->path : "standard error";
+    return a->path != nullptr ? a->path : "standard error";
 }
 
 static void lose(struct audit *a, uint64_t n_lines, const char *why)
@@ -192,7 +192,7 @@ static void submit(struct audit *a)
     b->text = a->text;
     b->n_lines = a->n_lines;
     b->missing = a->reported;
-    b->reopen = a->reopen && a->path != NULL;
+    b->reopen = a->reopen && a->path != nullptr;
     for (size_t i = 0; i < a->n_lines; i++) {
         budget_subtract(a->lines[i].client, a->lines[i].size);
     }
@@ -212,10 +212,10 @@ struct audit *audit_new(struct event_base *base, const char *path)
     struct worker_config config = {.name = "audit", .run = run};
 
     if (fd < 0) {
-        return NULL;
+        return nullptr;
     }
     a = mem_alloc(1, sizeof(*a));
-    a->path = is_file ? mem_strdup(path) : NULL;
+    a->path = is_file ? mem_strdup(path) : nullptr;
     a->fd = fd;
     a->waiting.max = WAITING_BYTES_MAX;
     a->base = base;
@@ -238,7 +238,7 @@ void audit_reopen(struct audit *a)
 
 void audit_free(struct audit *a)
 {
-    if (a == NULL) {
+    if (a == nullptr) {
         return;
     }
     a->is_stopping = true;
@@ -247,7 +247,7 @@ void audit_free(struct audit *a)
     timer_cancel(&a->period);
     end_period(&a->period);
     worker_free(a->worker);
-    if (a->path != NULL) {
+    if (a->path != nullptr) {
         close(a->fd);
     }
     free(a->lines);
@@ -304,7 +304,7 @@ static void begin_line(struct audit *a)
 
     logger_format_time(time);
     text_printf(&a->text, "{\"time\":\"%s\"", time);
-    if (a->path == NULL && logger_is_json()) {
+    if (a->path == nullptr && logger_is_json()) {
         text_printf(&a->text,
                     ",\"level\":\"info\",\"ts\":\"%s\",\"msg\":\"audit\"",
                     time);
@@ -454,7 +454,7 @@ static void add_fields(struct buffer *b, const char *begin,
 {
     size_t n = 0;
 
-    for (unsigned i = 0; m != NULL && i < m->descriptor->n_fields; i++) {
+    for (unsigned i = 0; m != nullptr && i < m->descriptor->n_fields; i++) {
         const ProtobufCFieldDescriptor *f = &m->descriptor->fields[i];
 
         if (is_shown(f->name)) {
@@ -470,12 +470,12 @@ static void add_fields(struct buffer *b, const char *begin,
 
 static void add_line(struct buffer *b, const struct audit_entry *e)
 {
-    if (e->user != NULL) {
+    if (e->user != nullptr) {
         add_text(b, ",\"user\":", e->user);
     }
     add_text(b, ",\"client\":", e->client);
     add_text(b, ",\"method\":", e->method);
-    if (e->request != NULL && !add_keys(b, e)) {
+    if (e->request != nullptr && !add_keys(b, e)) {
         add_fields(b, ",\"request\":", e->request);
     }
     if (e->session != 0) {

@@ -33,7 +33,7 @@ static struct auth_range range_of(struct slice key, struct slice range_end,
     if (range_end.size == 0) {
         r.end = key_successor;
     } else if (slice_equal(range_end, first_key)) {
-        r.end.data = NULL;
+        r.end.data = nullptr;
     }
     return r;
 }
@@ -41,7 +41,7 @@ static struct auth_range range_of(struct slice key, struct slice range_end,
 /* Compares two range ends. Returns true if a is before b or equal to it. */
 static bool is_at_or_before(struct slice a, struct slice b)
 {
-    return b.data == NULL || (a.data != NULL && slice_compare(a, b) <= 0);
+    return b.data == nullptr || (a.data != nullptr && slice_compare(a, b) <= 0);
 }
 
 static int compare_begin(const void *a, const void *b)
@@ -113,9 +113,9 @@ static const struct auth_range *find_range(const struct auth_ranges *rs,
             high = middle;
         }
     }
-    if (low == 0 || (rs->list[low - 1].end.data != NULL &&
+    if (low == 0 || (rs->list[low - 1].end.data != nullptr &&
                      slice_compare(rs->list[low - 1].end, key) <= 0)) {
-        return NULL;
+        return nullptr;
     }
     return &rs->list[low - 1];
 }
@@ -125,12 +125,12 @@ const struct auth_range *auth_find_range(const struct auth *a,
                                          enum auth_access access,
                                          struct slice key)
 {
-    const struct auth_range *r = NULL;
+    const struct auth_range *r = nullptr;
 
-    for (size_t i = 0; i < u->n_roles && r == NULL; i++) {
+    for (size_t i = 0; i < u->n_roles && r == nullptr; i++) {
         const struct auth_role *role = auth_find_role(a, u->roles[i]);
 
-        if (role != NULL) {
+        if (role != nullptr) {
             r = find_range(
                 access == AUTH_READ ? &role->may_read : &role->may_write, key);
         }
@@ -145,11 +145,11 @@ static bool covers(const struct auth *a, const struct auth_user *u,
 {
     const struct auth_range *r = auth_find_range(a, u, access, key);
 
-    while (r != NULL && range_end.size > 0 &&
+    while (r != nullptr && range_end.size > 0 &&
            !is_at_or_before(range_of(key, range_end, key).end, r->end)) {
         r = auth_find_range(a, u, access, r->end);
     }
-    return r != NULL;
+    return r != nullptr;
 }
 
 /* ---- permission checks --------------------------------------------------- */
@@ -161,11 +161,11 @@ static bool covers(const struct auth *a, const struct auth_user *u,
 static enum status identify(const struct auth *a, struct auth_subject who,
                             enum status unknown, const struct auth_user **u)
 {
-    if (who.user == NULL || who.user[0] == '\0') {
+    if (who.user == nullptr || who.user[0] == '\0') {
         return ST_USER_EMPTY;
     }
     *u = auth_find_user(a, who.user);
-    if (*u == NULL) {
+    if (*u == nullptr) {
         return unknown;
     }
     return who.revision < (*u)->valid_from ? ST_AUTH_OLD_REVISION : ST_OK;
@@ -219,5 +219,5 @@ uint64_t auth_user_id(const struct auth *a, const char *name)
     if (name[0] == '\0') {
         return 0;
     }
-    return XXH64(name, strlen(name), u != NULL ? u->created : 0) | 1;
+    return XXH64(name, strlen(name), u != nullptr ? u->created : 0) | 1;
 }

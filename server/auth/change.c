@@ -61,11 +61,11 @@ static enum status add_user(struct changed *c,
     if (rq->name[0] == '\0') {
         return ST_USER_EMPTY;
     }
-    if (auth_user(c->auth, rq->name) != NULL) {
+    if (auth_user(c->auth, rq->name) != nullptr) {
         return ST_USER_EXIST;
     }
     u = auth_add_user(c->auth, rq->name);
-    u->no_password = rq->options != NULL && rq->options->no_password;
+    u->no_password = rq->options != nullptr && rq->options->no_password;
     u->created = u->valid_from = c->auth->revision + 1;
     if (!u->no_password) {
         auth_set_password(u, rq->hashedpassword);
@@ -82,7 +82,7 @@ static enum status delete_user(struct changed *c,
     if (c->auth->enabled && strcmp(rq->name, AUTH_ROOT) == 0) {
         return ST_INVALID_AUTH_MGMT;
     }
-    if (u == NULL) {
+    if (u == nullptr) {
         return ST_USER_NOT_FOUND;
     }
     add_record(c, AUTH_RECORD_USER, u->name)->is_deleted = true;
@@ -96,7 +96,7 @@ change_password(struct changed *c,
 {
     struct auth_user *u = auth_user(c->auth, rq->name);
 
-    if (u == NULL) {
+    if (u == nullptr) {
         return ST_USER_NOT_FOUND;
     }
     if (!u->no_password) {
@@ -112,12 +112,12 @@ static enum status grant_role(struct changed *c,
 {
     struct auth_user *u = auth_user(c->auth, rq->user);
 
-    if (u == NULL) {
+    if (u == nullptr) {
         return ST_USER_NOT_FOUND;
     }
     /* The role root need not exist. */
     if (strcmp(rq->role, AUTH_ROOT) != 0 &&
-        auth_role(c->auth, rq->role) == NULL) {
+        auth_role(c->auth, rq->role) == nullptr) {
         return ST_ROLE_NOT_FOUND;
     }
     if (auth_user_has_role(u, rq->role)) {
@@ -144,7 +144,7 @@ revoke_role(struct changed *c,
         strcmp(rq->role, AUTH_ROOT) == 0) {
         return ST_INVALID_AUTH_MGMT;
     }
-    if (u == NULL) {
+    if (u == nullptr) {
         return ST_USER_NOT_FOUND;
     }
     if (!auth_user_has_role(u, rq->role)) {
@@ -162,7 +162,7 @@ static enum status add_role(struct changed *c,
     if (rq->name[0] == '\0') {
         return ST_ROLE_EMPTY;
     }
-    if (auth_role(c->auth, rq->name) != NULL) {
+    if (auth_role(c->auth, rq->name) != nullptr) {
         return ST_ROLE_EXIST;
     }
     record_role(c, auth_add_role(c->auth, rq->name));
@@ -178,7 +178,7 @@ static enum status delete_role(struct changed *c,
     if (a->enabled && strcmp(rq->role, AUTH_ROOT) == 0) {
         return ST_INVALID_AUTH_MGMT;
     }
-    if (r == NULL) {
+    if (r == nullptr) {
         return ST_ROLE_NOT_FOUND;
     }
     for (size_t i = 0; i < a->n_users; i++) {
@@ -208,7 +208,7 @@ grant_permission(struct changed *c,
     struct slice key, range_end;
     enum auth_access access;
 
-    if (rq->perm == NULL) {
+    if (rq->perm == nullptr) {
         return ST_PERMISSION_NOT_GIVEN;
     }
     key = slice_of(rq->perm->key);
@@ -217,11 +217,11 @@ grant_permission(struct changed *c,
         !auth_access_from_type((int)rq->perm->permtype, &access)) {
         return ST_INVALID_AUTH_MGMT;
     }
-    if (r == NULL) {
+    if (r == nullptr) {
         return ST_ROLE_NOT_FOUND;
     }
     p = auth_permission(r, key, range_end);
-    if (p != NULL) {
+    if (p != nullptr) {
         p->access = access;
     } else {
         auth_role_add_permission(r, key, range_end, access);
@@ -238,18 +238,18 @@ revoke_permission(struct changed *c,
     struct auth_role *r = auth_role(c->auth, rq->role);
     struct auth_permission *p;
 
-    if (r == NULL) {
+    if (r == nullptr) {
         return ST_ROLE_NOT_FOUND;
     }
     p = auth_permission(r, slice_of(rq->key), slice_of(rq->range_end));
-    if (p == NULL) {
+    if (p == nullptr) {
         return ST_PERMISSION_NOT_GRANTED;
     }
     /*
      * Remove the range in a loop, because a role that was restored from etcd
      * may have it several times.
      */
-    while (p != NULL) {
+    while (p != nullptr) {
         auth_role_remove_permission(c->auth, r, p);
         p = auth_permission(r, slice_of(rq->key), slice_of(rq->range_end));
     }
@@ -267,7 +267,7 @@ static enum status enable(struct changed *c,
     if (c->auth->enabled) {
         return ST_OK;
     }
-    if (root == NULL) {
+    if (root == nullptr) {
         return ST_ROOT_USER_NOT_EXIST;
     }
     if (!root->is_root) {

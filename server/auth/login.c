@@ -23,12 +23,12 @@ static struct auth_login *find(const struct auth *a, uint64_t index)
 {
     return a->n_logins > 0 ? bsearch(&index, a->logins, a->n_logins,
                                      sizeof(a->logins[0]), compare_index)
-                           : NULL;
+                           : nullptr;
 }
 
 bool auth_has_login(const struct auth *a, uint64_t index)
 {
-    return find(a, index) != NULL;
+    return find(a, index) != nullptr;
 }
 
 size_t auth_login_count(const struct auth *a)
@@ -82,7 +82,7 @@ void auth_renew_login(struct auth *a, uint64_t index,
 {
     struct auth_login *l = find(a, index);
 
-    if (l != NULL && l->expiry_s < c->uptime_s + c->ttl_s) {
+    if (l != nullptr && l->expiry_s < c->uptime_s + c->ttl_s) {
         l->expiry_s = c->uptime_s + c->ttl_s;
         emit_record(c, l, false);
     }

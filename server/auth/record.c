@@ -91,7 +91,7 @@ static bool load_role(struct auth *a, const char *name,
 {
     struct auth_role *r;
 
-    if (name[0] == '\0' || auth_role(a, name) != NULL) {
+    if (name[0] == '\0' || auth_role(a, name) != nullptr) {
         return false;
     }
     r = auth_add_role(a, name);
@@ -114,7 +114,7 @@ static bool load_user(struct auth *a, const char *name,
 {
     struct auth_user *u;
 
-    if (name[0] == '\0' || auth_user(a, name) != NULL) {
+    if (name[0] == '\0' || auth_user(a, name) != nullptr) {
         return false;
     }
     u = auth_add_user(a, name);
@@ -152,7 +152,7 @@ bool auth_load(struct auth *a, const struct auth_record *record)
                         (const char *)record->name.data);
     m = protobuf_c_message_unpack(descriptors[record->kind], &arena.allocator,
                                   record->data.size, record->data.data);
-    if (m != NULL && strlen(name) == record->name.size) {
+    if (m != nullptr && strlen(name) == record->name.size) {
         switch (record->kind) {
         case AUTH_RECORD_STATE:
             ok = name[0] == '\0' && load_state(a, (const void *)m);

@@ -46,7 +46,7 @@ static void release_role(struct auth_role *r)
 
 void auth_free(struct auth *a)
 {
-    if (a == NULL) {
+    if (a == nullptr) {
         return;
     }
     for (size_t i = 0; i < a->n_users; i++) {
@@ -101,7 +101,7 @@ struct auth_user *auth_user(struct auth *a, const char *name)
     size_t i =
         index_of(a->users, a->n_users, sizeof(a->users[0]), name, &found);
 
-    return found ? &a->users[i] : NULL;
+    return found ? &a->users[i] : nullptr;
 }
 
 struct auth_role *auth_role(struct auth *a, const char *name)
@@ -110,7 +110,7 @@ struct auth_role *auth_role(struct auth *a, const char *name)
     size_t i =
         index_of(a->roles, a->n_roles, sizeof(a->roles[0]), name, &found);
 
-    return found ? &a->roles[i] : NULL;
+    return found ? &a->roles[i] : nullptr;
 }
 
 const struct auth_user *auth_find_user(const struct auth *a, const char *name)
@@ -257,7 +257,7 @@ struct auth_permission *auth_permission(const struct auth_role *r,
             return &r->permissions[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 void auth_role_add_permission(struct auth_role *r, struct slice key,

@@ -120,7 +120,7 @@ static bool put_auth_state(struct exporter *e, struct slice data)
         pawl__command__v1__auth_state__unpack(&e->arena.allocator, data.size,
                                               data.data);
 
-    if (from == NULL) {
+    if (from == nullptr) {
         return false;
     }
     buffer_append(&e->value, from->enabled ? "\1" : "\0", 1);
@@ -138,7 +138,7 @@ static bool put_role(struct exporter *e, char *name, struct slice data)
                                              data.data);
     Etcdfile__Role m = ETCDFILE__ROLE__INIT;
 
-    if (from == NULL) {
+    if (from == nullptr) {
         return false;
     }
     m.name = name;
@@ -156,7 +156,7 @@ static bool put_user(struct exporter *e, char *name, struct slice data)
     Authpb__UserAddOptions options = AUTHPB__USER_ADD_OPTIONS__INIT;
     Etcdfile__User m = ETCDFILE__USER__INIT;
 
-    if (from == NULL) {
+    if (from == nullptr) {
         return false;
     }
     options.no_password = from->no_password;
@@ -223,8 +223,8 @@ static void begin_pass(struct exporter *e)
     bool is_measured = e->header.n_pages > 0, ok;
 
     e->writer = bolt_writer_new(etcdfile_buckets, BUCKET_COUNT,
-                                is_measured ? &e->header : NULL,
-                                is_measured ? &e->out : NULL);
+                                is_measured ? &e->header : nullptr,
+                                is_measured ? &e->out : nullptr);
     etcdfile_put_number(&e->value, (int64_t)statedb_dump_cluster_id(e->dump));
     ok = put_named(e, BUCKET_PAWL, ETCDFILE_CLUSTER_ID);
     append(&e->value, slice_of_text(ETCDFILE_FORMAT_NOW));
@@ -240,7 +240,7 @@ static enum statedb_status end_pass(struct exporter *e)
     struct bolt_header h = bolt_finish(e->writer);
 
     bolt_writer_free(e->writer);
-    e->writer = NULL;
+    e->writer = nullptr;
     if (e->header.n_pages > 0 && h.n_pages != e->header.n_pages) {
         e->error = "the copy of state.db changed while it was being read";
         return STATEDB_IO;
@@ -284,7 +284,7 @@ struct exporter *export_new(const char *path, bool is_stale)
 
 void export_free(struct exporter *e)
 {
-    if (e == NULL) {
+    if (e == nullptr) {
         return;
     }
     statedb_dump_close(e->dump);
@@ -302,7 +302,7 @@ enum statedb_status export_measure(struct exporter *e, size_t bytes_max)
     enum statedb_status st = STATEDB_OK;
 
     ASSERT(export_size(e) == 0);
-    if (e->dump == NULL) {
+    if (e->dump == nullptr) {
         st = statedb_dump_open(e->path, true, &e->dump, &e->state);
         if (st != STATEDB_OK) {
             return st;
@@ -311,7 +311,7 @@ enum statedb_status export_measure(struct exporter *e, size_t bytes_max)
         begin_pass(e);
     }
     e->work_bytes = 0;
-    while (st == STATEDB_OK && e->writer != NULL && e->work_bytes < bytes_max) {
+    while (st == STATEDB_OK && e->writer != nullptr && e->work_bytes < bytes_max) {
         st = export_row(e);
     }
     if (export_size(e) > 0) {
@@ -337,7 +337,7 @@ enum statedb_status export_read(struct exporter *e, uint8_t *to, size_t size)
     while (e->out.size - e->out_offset < size) {
         enum statedb_status st;
 
-        ASSERT(e->writer != NULL);
+        ASSERT(e->writer != nullptr);
         st = export_row(e);
         if (st != STATEDB_OK) {
             return st;
@@ -350,5 +350,5 @@ enum statedb_status export_read(struct exporter *e, uint8_t *to, size_t size)
 
 const char *export_error(const struct exporter *e)
 {
-    return e->error != NULL ? e->error : statedb_dump_error(e->dump);
+    return e->error != nullptr ? e->error : statedb_dump_error(e->dump);
 }

@@ -26,7 +26,7 @@ static bool stays_member(const struct datadir *d,
     struct members ms = {};
     bool removed;
 
-    if (self != NULL) {
+    if (self != nullptr) {
         members_put(&ms, self);
     }
     *identity = members_identity(&log->configuration);
@@ -38,7 +38,7 @@ static bool stays_member(const struct datadir *d,
             raft_configuration_decode(&c, e->data, e->size)) {
             *identity = members_identity(&c);
             if (e->index > applier_index(d->applier)) {
-                members_update(&ms, &c, NULL);
+                members_update(&ms, &c, nullptr);
             }
             raft_configuration_release(&c);
         }
@@ -59,7 +59,7 @@ static void keep_history(const struct datadir *d)
     char *path =
         mem_printf("%s/history-%" PRIx64 ".db", d->path, d->cluster_id);
     char *draft = replace_begin(path), unused[512];
-    const char *why = NULL;
+    const char *why = nullptr;
     int error;
 
     if (!files_have_space(d->path, 2 * statedb_bytes(d->statedb), unused,
@@ -70,7 +70,7 @@ static void keep_history(const struct datadir *d)
     } else if ((error = files_rename(draft, path)) != 0) {
         why = strerror(error);
     }
-    if (why != NULL) {
+    if (why != nullptr) {
         replace_cancel(path);
         files_remove_unsynced(path);
         log_line(LOG_WARN,
@@ -113,14 +113,14 @@ char *force_prepare(struct datadir *d, struct member self)
             "restore %s with --restore-from into a new --data-dir",
             d->state_path);
     }
-    if (listed != NULL && member_key(listed).size > 0 &&
+    if (listed != nullptr && member_key(listed).size > 0 &&
         !member_has_key(listed, member_key(&self))) {
         return mem_printf(
             "this member has lost its member key, so new members may reject "
             "it; restore %s with --restore-from into a new --data-dir",
             d->state_path);
     }
-    if (listed != NULL) {
+    if (listed != nullptr) {
         self.peer_urls = listed->peer_urls;
         self.n_peer_urls = listed->n_peer_urls;
     }
@@ -129,7 +129,7 @@ char *force_prepare(struct datadir *d, struct member self)
     bootstrap_append(&b, &d->log);
     bootstrap_release(&b);
     error = replace_write_log(ids, &d->log);
-    if (error != NULL) {
+    if (error != nullptr) {
         return error;
     }
     keep_history(d); /* after the log, which needs the space more */
@@ -144,19 +144,19 @@ char *force_new_cluster_finish(const char *member_dir,
 {
     char *error = markers_read_bootstrap(member_dir, marker), *log;
 
-    if (error != NULL || marker->step != BOOTSTRAP_FORCING) {
+    if (error != nullptr || marker->step != BOOTSTRAP_FORCING) {
         return error;
     }
     log = mem_printf("%s/raft.db", member_dir);
     /* The process that wrote the marker may have ended before it synced it. */
-    if ((error = markers_write_bootstrap(member_dir, *marker)) == NULL &&
+    if ((error = markers_write_bootstrap(member_dir, *marker)) == nullptr &&
         (error = bootstrap_set_cluster(member_dir, marker->cluster_id)) ==
-            NULL &&
-        (error = replace_overwrite(log)) == NULL) {
+            nullptr &&
+        (error = replace_overwrite(log)) == nullptr) {
         marker->step = BOOTSTRAP_FORCED;
         error = markers_write_bootstrap(member_dir, *marker);
     }
-    if (error == NULL) {
+    if (error == nullptr) {
         log_line(LOG_WARN,
                  "--force-new-cluster: this member is now the only member of "
                  "the new cluster %" PRIx64

@@ -37,7 +37,7 @@ static bool read_lease(void *context, struct slice key, struct slice value)
     const Etcdfile__Lease *m = unpack(im, &etcdfile__lease__descriptor, value);
     struct changeset_row row = {.kind = CHANGESET_LEASE_GRANTED};
 
-    if (m == NULL || !etcdfile_take_number(&key, &row.lease.id) ||
+    if (m == nullptr || !etcdfile_take_number(&key, &row.lease.id) ||
         key.size > 0 || row.lease.id != m->id) {
         return false;
     }
@@ -108,7 +108,7 @@ static bool read_role(void *context, struct slice key, struct slice value)
     const Etcdfile__Role *from = unpack(im, &etcdfile__role__descriptor, value);
     Pawl__Command__V1__AuthRole m = PAWL__COMMAND__V1__AUTH_ROLE__INIT;
 
-    if (from == NULL || !slice_is(key, from->name)) {
+    if (from == nullptr || !slice_is(key, from->name)) {
         return false;
     }
     m.permissions = from->permissions;
@@ -123,11 +123,11 @@ static bool read_user(void *context, struct slice key, struct slice value)
     const Etcdfile__User *from = unpack(im, &etcdfile__user__descriptor, value);
     Pawl__Command__V1__AuthUser m = PAWL__COMMAND__V1__AUTH_USER__INIT;
 
-    if (from == NULL || !slice_is(key, from->name)) {
+    if (from == nullptr || !slice_is(key, from->name)) {
         return false;
     }
     m.password = from->password;
-    m.no_password = from->options != NULL && from->options->no_password;
+    m.no_password = from->options != nullptr && from->options->no_password;
     m.roles = from->roles;
     m.n_roles = from->n_roles;
     /*

@@ -181,7 +181,7 @@ static void track_lease(struct rebuild *r, const struct kv_change *c)
         return;
     }
     HASH_FIND(hh, r->leased_keys, c->key.data, (unsigned)c->key.size, k);
-    if (k != NULL) {
+    if (k != nullptr) {
         HASH_DEL(r->leased_keys, k);
         free(k);
     }
@@ -199,7 +199,7 @@ static void free_leased_keys(struct rebuild *r)
     struct leased_key *k = r->leased_keys, *next;
 
     HASH_CLEAR(hh, r->leased_keys);
-    for (; k != NULL; k = next) {
+    for (; k != nullptr; k = next) {
         next = k->hh.next;
         free(k);
     }
@@ -214,7 +214,7 @@ static void add_missing_leases(struct rebuild *r)
     struct arena arena;
 
     arena_init(&arena);
-    for (struct leased_key *k = r->leased_keys; k != NULL; k = k->hh.next) {
+    for (struct leased_key *k = r->leased_keys; k != nullptr; k = k->hh.next) {
         if (!lease_exists(r->leases, k->lease)) {
             log_line(
                 LOG_WARN,
@@ -431,13 +431,13 @@ static void read_source(struct rebuild *r)
     if (is_copy) {
         log_line(LOG_INFO, "restore: copying %s to %s", r->source, copy);
         error = unpack_to(from, copy);
-        if (error != NULL) {
+        if (error != nullptr) {
             log_die("restore: %s: %s", r->source, error);
         }
     }
     read_file(r, is_copy);
     files_remove_unsynced(copy);
-    r->file = NULL;
+    r->file = nullptr;
     free(copy);
 }
 
@@ -517,7 +517,7 @@ struct rebuilt rebuild_state(const struct options *o, const char *path)
     enum bootstrap_skip skip = BOOTSTRAP_SKIP_NONE;
     char error[512];
 
-    if (statedb_open(path, NULL, o->cluster_id, o->member_id, &r.db, error,
+    if (statedb_open(path, nullptr, o->cluster_id, o->member_id, &r.db, error,
                      sizeof(error)) != STATEDB_OK) {
         log_die("restore: %s", error);
     }

@@ -119,13 +119,13 @@ static void begin(const char *member_dir, const char *draft)
      * expected response to lost data.
      */
     static const char *const before[] = {RESTORE_DRAFT ".new", ETCD_MARKER,
-                                         NULL};
-    static const char *const begun[] = {RESTORE_DRAFT "*", ETCD_MARKER, NULL};
+                                         nullptr};
+    static const char *const begun[] = {RESTORE_DRAFT "*", ETCD_MARKER, nullptr};
     char *why =
         claim_check_unused(member_dir, files_exist(draft) ? begun : before);
     int error;
 
-    if (why != NULL) {
+    if (why != nullptr) {
         log_die("restore: %s", why);
     }
     for (size_t i = 0; i < ARRAY_LENGTH(ends); i++) {
@@ -171,7 +171,7 @@ void restore_backup(const struct options *o)
     marker.backup_hash = state.digest | 1;
     adopt(draft, o);
     error = markers_write_bootstrap(o->member_dir, marker);
-    if (error != NULL) {
+    if (error != nullptr) {
         log_die("restore: %s", error);
     }
     put_in_place(draft, state_path);
@@ -225,19 +225,19 @@ static bool decode_initial_members(struct restored_cluster *r,
     arena_release(&arena);
     r->log.first_prev_index = RESTORED_INDEX;
     r->log.first_prev_term = RESTORED_TERM;
-    return members_find(&r->initial_members, r->member_id) != NULL;
+    return members_find(&r->initial_members, r->member_id) != nullptr;
 }
 
 char *restored_cluster_read(struct restored_cluster *r, const char *member_dir)
 {
-    char *path = mem_printf("%s/state.db", member_dir), *error = NULL;
+    char *path = mem_printf("%s/state.db", member_dir), *error = nullptr;
     char why[512] = "the file is missing, corrupt or has been replaced";
     struct statedb_log_start start = {};
-    struct statedb *db = NULL;
+    struct statedb *db = nullptr;
     uint64_t cluster_id;
 
     if (statedb_read_ids(path, &cluster_id, &r->member_id) != STATEDB_OK ||
-        statedb_open(path, NULL, cluster_id, r->member_id, &db, why,
+        statedb_open(path, nullptr, cluster_id, r->member_id, &db, why,
                      sizeof(why)) != STATEDB_OK ||
         statedb_get_log_start(db, &start) != STATEDB_OK ||
         start.installed_index != RESTORED_INDEX ||

@@ -49,7 +49,7 @@ static char *read_error(gzFile in)
     (void)gzerror(in, &code);
     switch (code) {
     case Z_OK:
-        return NULL;
+        return nullptr;
     case Z_ERRNO:
         return mem_printf("cannot read the file: %s", strerror(error));
     case Z_BUF_ERROR:
@@ -62,10 +62,10 @@ static char *read_error(gzFile in)
 static char *copy(gzFile in, int out, const char *path)
 {
     uint8_t *chunk = mem_alloc(CHUNK_BYTES, 1);
-    char *error = NULL, why[512];
+    char *error = nullptr, why[512];
     int n;
 
-    while (error == NULL && (n = gzread(in, chunk, CHUNK_BYTES)) > 0) {
+    while (error == nullptr && (n = gzread(in, chunk, CHUNK_BYTES)) > 0) {
         /*
          * A file that is smaller than one chunk is exempt from the free space
          * check.
@@ -79,7 +79,7 @@ static char *copy(gzFile in, int out, const char *path)
             error = mem_printf("cannot write %s: %s", path, strerror(errno));
         }
     }
-    error = error != NULL ? error : read_error(in);
+    error = error != nullptr ? error : read_error(in);
     free(chunk);
     return error;
 }
@@ -91,16 +91,16 @@ char *unpack_to(const char *source, const char *path)
     char *error;
     int out;
 
-    if (in == NULL) {
+    if (in == nullptr) {
         return mem_printf("cannot open the file: %s", strerror(errno));
     }
     out = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-    error = out >= 0 ? copy(in, out, path) : NULL;
-    if ((out < 0 || close(out) != 0) && error == NULL) {
+    error = out >= 0 ? copy(in, out, path) : nullptr;
+    if ((out < 0 || close(out) != 0) && error == nullptr) {
         error = mem_printf("cannot write %s: %s", path, strerror(errno));
     }
     (void)gzclose(in); /* copy() has reported its errors */
-    if (error != NULL) {
+    if (error != nullptr) {
         files_remove_unsynced(path);
     }
     return error;

@@ -43,8 +43,8 @@ int files_check_exists(const char *path, bool *exists)
 int files_sync_directory(const char *path)
 {
     const char *slash = strrchr(path, '/');
-    int size = slash == NULL || slash == path ? 1 : (int)(slash - path);
-    char *directory = mem_printf("%.*s", size, slash != NULL ? path : ".");
+    int size = slash == nullptr || slash == path ? 1 : (int)(slash - path);
+    char *directory = mem_printf("%.*s", size, slash != nullptr ? path : ".");
     int fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     int error = fd < 0 || fsync(fd) != 0 ? errno : 0;
 
@@ -68,7 +68,7 @@ int files_make_directory(const char *path)
     name = mem_printf("%.*s", (int)size, path);
     slash = strrchr(name, '/');
     error = mkdir(name, 0700) != 0 ? errno : files_sync_directory(name);
-    if (error == ENOENT && slash != NULL && slash != name) {
+    if (error == ENOENT && slash != nullptr && slash != name) {
         *slash = '\0';
         error = files_make_directory(name);
         *slash = '/';
@@ -82,10 +82,10 @@ int files_make_directory(const char *path)
 
 static bool matches(const char *name, const char *const *patterns)
 {
-    while (*patterns != NULL && fnmatch(*patterns, name, FNM_PERIOD) != 0) {
+    while (*patterns != nullptr && fnmatch(*patterns, name, FNM_PERIOD) != 0) {
         patterns++;
     }
-    return *patterns != NULL;
+    return *patterns != nullptr;
 }
 
 /* Is this entry a directory that has no file, at any depth? Hidden entries and
@@ -93,11 +93,11 @@ static bool matches(const char *name, const char *const *patterns)
  * result is false. */
 static bool is_empty_directory(const char *parent, const char *entry)
 {
-    static const char *const all[] = {"*", NULL};
-    static const char *const ignored[] = {"lost+found", NULL};
-    char *path = mem_printf("%s/%s", parent, entry), *name = NULL;
+    static const char *const all[] = {"*", nullptr};
+    static const char *const ignored[] = {"lost+found", nullptr};
+    char *path = mem_printf("%s/%s", parent, entry), *name = nullptr;
     bool is_empty = files_exist(path) &&
-                    files_find(path, all, ignored, &name) == 0 && name == NULL;
+                    files_find(path, all, ignored, &name) == 0 && name == nullptr;
 
     free(name);
     free(path);
@@ -111,18 +111,18 @@ int files_find(const char *directory, const char *const *wanted,
     const struct dirent *e;
     int error;
 
-    *name = NULL;
-    if (d == NULL) {
+    *name = nullptr;
+    if (d == nullptr) {
         return errno == ENOENT ? 0 : errno;
     }
     do {
         errno = 0;
         e = readdir(d);
         error = errno;
-    } while (e != NULL &&
+    } while (e != nullptr &&
              (!matches(e->d_name, wanted) || matches(e->d_name, except) ||
               is_empty_directory(directory, e->d_name)));
-    if (e != NULL) {
+    if (e != nullptr) {
         *name = mem_strdup(e->d_name);
     }
     closedir(d);
@@ -132,8 +132,8 @@ int files_find(const char *directory, const char *const *wanted,
 int files_each(const char *directory, const char *const *wanted,
                void (*visit)(void *context, const char *path), void *context)
 {
-    struct dirent **list = NULL;
-    int n = scandir(directory, &list, NULL, alphasort);
+    struct dirent **list = nullptr;
+    int n = scandir(directory, &list, nullptr, alphasort);
     int error = n < 0 ? errno : 0;
 
     for (int i = 0; i < n; i++) {

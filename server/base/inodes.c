@@ -47,5 +47,5 @@ char *inodes_find_lost(const struct inodes *p, const char *path)
         }
         free(name);
     }
-    return NULL;
+    return nullptr;
 }

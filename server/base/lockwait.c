@@ -64,11 +64,11 @@ static int find_holder(const char *path, unsigned long long first,
     struct stat st;
     int pid, holder = 0;
 
-    if (locks == NULL) {
+    if (locks == nullptr) {
         return 0;
     }
     while (stat(path, &st) == 0 && holder == 0 &&
-           fgets(line, sizeof(line), locks) != NULL) {
+           fgets(line, sizeof(line), locks) != nullptr) {
         if (sscanf(line, "%*s %*s %*s %*s %d %x:%x:%llu %llu", &pid, &high,
                    &low, &inode, &from) == 5 &&
             is_same_file(&st, makedev(high, low), inode) && pid > 0 &&
@@ -89,9 +89,9 @@ void lockwait_describe_holder(const char *path, char *text, size_t size)
 
     pid = pid != 0 ? pid : find_holder(path, 0, ULLONG_MAX);
     comm = mem_printf("/proc/%d/comm", pid);
-    file = pid != 0 ? fopen(comm, "re") : NULL;
-    if (file != NULL) {
-        if (fgets(name, sizeof(name), file) != NULL) {
+    file = pid != 0 ? fopen(comm, "re") : nullptr;
+    if (file != nullptr) {
+        if (fgets(name, sizeof(name), file) != nullptr) {
             name[strcspn(name, "\n")] = '\0';
         }
         (void)fclose(file); /* ignore errors: the file was only read */
@@ -126,7 +126,7 @@ static void sleep_ms(int ms)
 
     stall_timer_stop();
     /* A signal may end the sleep early, which is harmless. */
-    (void)nanosleep(&t, NULL);
+    (void)nanosleep(&t, nullptr);
     stall_timer_restart();
 }
 
@@ -137,14 +137,14 @@ bool lockwait_retry(const char *path, int n)
     if (!atomic_load(&is_installed)) {
         return false;
     }
-    if (n == 0 && current.path == NULL) {
+    if (n == 0 && current.path == nullptr) {
         current.since_ms = now_ms;
     }
     waited_ms = now_ms - current.since_ms;
     if (atomic_load(&is_stopping) && waited_ms >= STOP_AFTER_MS) {
         return false;
     }
-    if (waited_ms >= LOG_AFTER_MS && current.path == NULL) {
+    if (waited_ms >= LOG_AFTER_MS && current.path == nullptr) {
         log_wait(path);
     }
     sleep_ms(n < SLEEP_MS_MAX ? n + 1 : SLEEP_MS_MAX);
@@ -153,11 +153,11 @@ bool lockwait_retry(const char *path, int n)
 
 void lockwait_end(void)
 {
-    if (current.path != NULL) {
+    if (current.path != nullptr) {
         log_line(LOG_INFO, "%s: the lock was released after %" PRIu64 " ms",
                  current.path, clock_ms() - current.since_ms);
         free(current.path);
-        current.path = NULL;
+        current.path = nullptr;
     }
 }
 

@@ -159,7 +159,7 @@ static void *writer_main(void *arg)
         }
         pthread_mutex_lock(&out.mutex);
     }
-    return NULL;
+    return nullptr;
 }
 
 void logger_start(void)
@@ -169,10 +169,10 @@ void logger_start(void)
 
     pthread_condattr_init(&monotonic);
     pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
-    pthread_cond_init(&out.wake, NULL);
+    pthread_cond_init(&out.wake, nullptr);
     pthread_cond_init(&out.idle, &monotonic);
     pthread_condattr_destroy(&monotonic);
-    if (pthread_create(&thread, NULL, writer_main, NULL) != 0) {
+    if (pthread_create(&thread, nullptr, writer_main, nullptr) != 0) {
         return; /* without this thread, each thread writes its own lines */
     }
     /* Ignore errors: the name is only cosmetic. */

@@ -37,7 +37,7 @@ struct looptimer *looptimer_new(struct event_base *base,
 
 void looptimer_free(struct looptimer *t)
 {
-    if (t != NULL) {
+    if (t != nullptr) {
         event_free(t->event);
         free(t);
     }

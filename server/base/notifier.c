@@ -44,7 +44,7 @@ struct notifier {
 static uint64_t interval_ms(void)
 {
     const char *text = getenv("WATCHDOG_USEC");
-    uint64_t watchdog_ms = text != NULL ? strtoull(text, NULL, 10) / 1000 : 0;
+    uint64_t watchdog_ms = text != nullptr ? strtoull(text, nullptr, 10) / 1000 : 0;
     uint64_t ms = watchdog_ms / REPORTS_PER_WATCHDOG;
 
     return ms > 0 && ms < INTERVAL_MS_MAX ? ms : INTERVAL_MS_MAX;
@@ -54,11 +54,11 @@ struct notifier *notifier_new(void)
 {
     const char *path = getenv("NOTIFY_SOCKET");
     struct sockaddr_un address = {.sun_family = AF_UNIX};
-    size_t size = path != NULL ? strlen(path) : 0;
+    size_t size = path != nullptr ? strlen(path) : 0;
     struct notifier *n;
 
     if (size == 0) {
-        return NULL;
+        return nullptr;
     }
     if ((path[0] != '/' && path[0] != '@') ||
         size >= sizeof(address.sun_path)) {
@@ -66,7 +66,7 @@ struct notifier *notifier_new(void)
                  "NOTIFY_SOCKET=%s is not a Unix socket address; the service "
                  "manager will not be notified",
                  path);
-        return NULL;
+        return nullptr;
     }
     memcpy(address.sun_path, path, size);
     if (path[0] == '@') {
@@ -94,7 +94,7 @@ static void send_text(const struct notifier *n, const char *text)
 
 void notifier_free(struct notifier *n)
 {
-    if (n != NULL) {
+    if (n != nullptr) {
         send_text(n, "STOPPING=1\nSTATUS=");
         close(n->fd);
         free(n);
@@ -103,14 +103,14 @@ void notifier_free(struct notifier *n)
 
 void notifier_set_ready(struct notifier *n)
 {
-    if (n != NULL) {
+    if (n != nullptr) {
         atomic_store(&n->is_ready, true);
     }
 }
 
 bool notifier_is_due(const struct notifier *n)
 {
-    return n != NULL && (clock_ms() - n->reported_ms >= n->interval_ms ||
+    return n != nullptr && (clock_ms() - n->reported_ms >= n->interval_ms ||
                          atomic_load(&n->is_ready) != n->reported_ready);
 }
 
@@ -119,7 +119,7 @@ void notifier_report(struct notifier *n, const char *format, ...)
     char status[STATUS_BYTES], *text;
     va_list args;
 
-    if (n == NULL) {
+    if (n == nullptr) {
         return;
     }
     va_start(args, format);

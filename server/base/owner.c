@@ -44,10 +44,10 @@ static bool set_capabilities(uint32_t mask)
 static bool switch_user(uid_t user, bool reads_all)
 {
     const struct passwd *account = getpwuid(user);
-    gid_t group = account != NULL ? account->pw_gid : NO_GROUP;
+    gid_t group = account != nullptr ? account->pw_gid : NO_GROUP;
 
     (void)prctl(PR_SET_SECUREBITS, SECBIT_NO_SETUID_FIXUP, 0, 0, 0);
-    if (setgroups(0, NULL) != 0 || setgid(group) != 0 || setuid(user) != 0) {
+    if (setgroups(0, nullptr) != 0 || setgid(group) != 0 || setuid(user) != 0) {
         return false;
     }
     return (reads_all && set_capabilities(1U << CAP_DAC_READ_SEARCH)) ||

@@ -63,7 +63,7 @@ static bool is_match(const struct walk *w)
 {
     const struct path_entry *e = w->entry;
 
-    return w->matches != NULL
+    return w->matches != nullptr
                ? w->matches(e)
                : e->owner == w->user && (!e->is_file || e->is_shared);
 }
@@ -166,7 +166,7 @@ static bool variable_names(const char *variable, uid_t user)
 {
     const char *value = getenv(variable);
 
-    return value != NULL && strtoul(value, NULL, 10) == user;
+    return value != nullptr && strtoul(value, nullptr, 10) == user;
 }
 
 bool pathwalk_is_foreign(const struct path_entry *e)

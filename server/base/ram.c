@@ -36,7 +36,7 @@ static void apply_limit(const char *path, uint64_t *bytes)
     FILE *file = fopen(path, "re");
     uint64_t limit;
 
-    if (file == NULL) {
+    if (file == nullptr) {
         return;
     }
     if (fscanf(file, "%" SCNu64, &limit) == 1 && limit < *bytes) {
@@ -75,13 +75,13 @@ static void apply_line(const char *root, char *line, uint64_t *bytes)
     (void)strsep(&line, ":"); /* skip the number of the hierarchy */
     controllers = strsep(&line, ":");
     group = strsep(&line, "\n");
-    if (group == NULL) {
+    if (group == nullptr) {
         return;
     }
     if (controllers[0] == '\0') {
         apply_group(root, "/sys/fs/cgroup", group, "memory.max", bytes);
         apply_group(root, "/sys/fs/cgroup", group, "memory.high", bytes);
-    } else if (strstr(controllers, "memory") != NULL) {
+    } else if (strstr(controllers, "memory") != nullptr) {
         apply_group(root, "/sys/fs/cgroup/memory", group,
                     "memory.limit_in_bytes", bytes);
     }
@@ -101,10 +101,10 @@ uint64_t ram_bytes(const char *root)
         limit.rlim_cur != RLIM_INFINITY) {
         bytes = limit.rlim_cur;
     }
-    if (file == NULL) {
+    if (file == nullptr) {
         return bytes;
     }
-    while (fgets(line, sizeof(line), file) != NULL) {
+    while (fgets(line, sizeof(line), file) != nullptr) {
         apply_line(root, line, &bytes);
     }
     (void)fclose(file); /* ignore errors: the file was only read */

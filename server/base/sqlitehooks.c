@@ -75,7 +75,7 @@ void sqlitehooks_install(void)
     };
     sqlite3_vfs *vfs = sqlite3_vfs_find("unix");
 
-    ASSERT(vfs != NULL && vfs->iVersion >= 3);
+    ASSERT(vfs != nullptr && vfs->iVersion >= 3);
     for (size_t i = 0; i < ARRAY_LENGTH(calls); i++) {
         int rc = vfs->xSetSystemCall(vfs, calls[i].name, calls[i].call);
 

@@ -35,7 +35,7 @@ struct stall_timer *stall_timer_new(const char *thread_name)
 
 void stall_timer_free(struct stall_timer *t)
 {
-    if (t != NULL) {
+    if (t != nullptr) {
         LIST_REMOVE(t, link);
         free(t);
     }
@@ -43,13 +43,13 @@ void stall_timer_free(struct stall_timer *t)
 
 void stall_timer_attach(struct stall_timer *t)
 {
-    ASSERT(own_timer == NULL);
+    ASSERT(own_timer == nullptr);
     own_timer = t;
 }
 
 static void set_own_timer(int ticks)
 {
-    if (own_timer != NULL) {
+    if (own_timer != nullptr) {
         atomic_store_explicit(&own_timer->ticks, ticks, memory_order_relaxed);
     }
 }

@@ -15,9 +15,9 @@ void tasks_init(struct tasks *ts, size_t work_budget)
 
 void task_wake(struct tasks *ts, struct task *t)
 {
-    ASSERT(t->step != NULL);
-    ASSERT(t->run_queue == NULL || t->run_queue == ts);
-    if (t->run_queue == NULL) {
+    ASSERT(t->step != nullptr);
+    ASSERT(t->run_queue == nullptr || t->run_queue == ts);
+    if (t->run_queue == nullptr) {
         t->run_queue = ts;
         TAILQ_INSERT_TAIL(&ts->ready, t, link);
     }
@@ -25,9 +25,9 @@ void task_wake(struct tasks *ts, struct task *t)
 
 void task_dequeue(struct task *t)
 {
-    if (t->run_queue != NULL) {
+    if (t->run_queue != nullptr) {
         TAILQ_REMOVE(&t->run_queue->ready, t, link);
-        t->run_queue = NULL;
+        t->run_queue = nullptr;
     }
 }
 
@@ -55,7 +55,7 @@ void tasks_run(struct tasks *ts)
     size_t end = ts->spent + 1 + ts->work_budget / 16 + spent_on_apply;
     struct task *t;
 
-    while (ts->spent < end && (t = TAILQ_FIRST(&ts->ready)) != NULL) {
+    while (ts->spent < end && (t = TAILQ_FIRST(&ts->ready)) != nullptr) {
         size_t work;
 
         task_dequeue(t);

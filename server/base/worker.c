@@ -67,7 +67,7 @@ static bool run_background(struct worker *w)
 {
     bool has_more;
 
-    if (w->config.background == NULL) {
+    if (w->config.background == nullptr) {
         return false;
     }
     stall_timer_restart();
@@ -102,7 +102,7 @@ static void *worker_main(void *arg)
         pthread_mutex_lock(&w->mutex);
     }
     pthread_mutex_unlock(&w->mutex);
-    return NULL;
+    return nullptr;
 }
 
 static void run_done(struct worker *w)
@@ -114,7 +114,7 @@ static void run_done(struct worker *w)
     pthread_mutex_lock(&w->mutex);
     STAILQ_CONCAT(&done, &w->done);
     pthread_mutex_unlock(&w->mutex);
-    while ((j = STAILQ_FIRST(&done)) != NULL) {
+    while ((j = STAILQ_FIRST(&done)) != nullptr) {
         STAILQ_REMOVE_HEAD(&done, link);
         j->done(j);
     }
@@ -137,22 +137,22 @@ struct worker *worker_new(struct event_base *base,
 {
     struct worker *w = mem_alloc(1, sizeof(*w));
 
-    ASSERT(config->run != NULL);
+    ASSERT(config->run != nullptr);
     w->config = *config;
     w->owner = pthread_self();
-    w->stall_timer = config->uses_disk ? stall_timer_new(config->name) : NULL;
+    w->stall_timer = config->uses_disk ? stall_timer_new(config->name) : nullptr;
     STAILQ_INIT(&w->todo);
     STAILQ_INIT(&w->done);
-    pthread_mutex_init(&w->mutex, NULL);
-    pthread_cond_init(&w->wake, NULL);
+    pthread_mutex_init(&w->mutex, nullptr);
+    pthread_cond_init(&w->wake, nullptr);
     w->eventfd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
     if (w->eventfd < 0) {
         log_die("thread %s: cannot create an eventfd: errno %d", config->name,
                 errno);
     }
     w->event = event_new(base, w->eventfd, EV_READ | EV_PERSIST, on_event, w);
-    event_add(w->event, NULL);
-    if (pthread_create(&w->thread, NULL, worker_main, w) != 0) {
+    event_add(w->event, nullptr);
+    if (pthread_create(&w->thread, nullptr, worker_main, w) != 0) {
         log_die("cannot start thread %s", config->name);
     }
     /* Ignore errors: the name is only cosmetic. */
@@ -165,7 +165,7 @@ void worker_submit(struct worker *w, struct job *j)
     bool was_empty;
 
     ASSERT(is_owner(w));
-    ASSERT(j->done != NULL);
+    ASSERT(j->done != nullptr);
     ASSERT(!w->stopping); /* a job submitted during the stop would never run */
     pthread_mutex_lock(&w->mutex);
     was_empty = STAILQ_EMPTY(&w->todo);
@@ -178,7 +178,7 @@ void worker_submit(struct worker *w, struct job *j)
 
 void worker_free(struct worker *w)
 {
-    if (w == NULL) {
+    if (w == nullptr) {
         return;
     }
     ASSERT(is_owner(w));
@@ -186,7 +186,7 @@ void worker_free(struct worker *w)
     w->stopping = true;
     pthread_mutex_unlock(&w->mutex);
     pthread_cond_signal(&w->wake);
-    pthread_join(w->thread, NULL);
+    pthread_join(w->thread, nullptr);
     run_done(w);
     stall_timer_free(w->stall_timer);
     event_free(w->event);

@@ -117,7 +117,7 @@ static const char *find_shortage(const struct capacity *c,
     if (!node_is_voter(c->node, c->config->id) && snapshots_lack_space(s)) {
         return "it does not have enough disk space to receive a snapshot";
     }
-    return NULL;
+    return nullptr;
 }
 
 /* A learner does not exit while it has no leader. The data does not grow then,
@@ -126,7 +126,7 @@ bool capacity_is_too_small(struct capacity *c, const struct snapshots *s)
 {
     const char *shortage = find_shortage(c, s);
 
-    if (shortage == NULL || !node_has_other_leader(c->node)) {
+    if (shortage == nullptr || !node_has_other_leader(c->node)) {
         c->too_small_ticks = 0;
         return false;
     }

@@ -193,7 +193,7 @@ bool connections_report_streams(struct connections_report *r,
 static struct rejection *find_rejection(struct rejections *r,
                                         const char *subject, uint64_t now_ms)
 {
-    struct rejection *place = NULL;
+    struct rejection *place = nullptr;
 
     for (size_t i = 0; i < REJECTIONS_MAX; i++) {
         struct rejection *line = &r->lines[i];
@@ -206,7 +206,7 @@ static struct rejection *find_rejection(struct rejections *r,
             place = line;
         }
     }
-    if (place != NULL) {
+    if (place != nullptr) {
         *place = (struct rejection){.log.interval_ms = REPORT_MS};
         snprintf(place->subject, sizeof(place->subject), "%s", subject);
     }
@@ -218,7 +218,7 @@ void connections_warn(struct rejections *r, const char *subject,
 {
     struct rejection *line = find_rejection(r, subject, now_ms);
 
-    if (line != NULL) {
+    if (line != nullptr) {
         warnlimit_add(&line->log, now_ms, 0, "%s", text);
     }
 }

@@ -46,13 +46,13 @@ static void set_handler(int number, void (*handler)(int))
 {
     struct sigaction action = {.sa_handler = handler, .sa_flags = SA_NODEFER};
 
-    (void)sigaction(number, &action, NULL); /* the number is valid */
+    (void)sigaction(number, &action, nullptr); /* the number is valid */
 }
 
 static void set_fatal_handlers(void (*handler)(int))
 {
     for (int i = 0; i < (int)ARRAY_LENGTH(fatal_signals); i++) {
-        if (fatal_signals[i] != NULL) {
+        if (fatal_signals[i] != nullptr) {
             set_handler(i, handler);
         }
     }
@@ -83,7 +83,7 @@ static void start_deadline(int number)
         set_handler(SIGALRM, abandon_report);
         sigemptyset(&timeout);
         sigaddset(&timeout, SIGALRM); /* the parent may have blocked it */
-        pthread_sigmask(SIG_UNBLOCK, &timeout, NULL);
+        pthread_sigmask(SIG_UNBLOCK, &timeout, nullptr);
         alarm(1);
     }
 }
@@ -194,7 +194,7 @@ static int inspect_program(struct dl_phdr_info *info, size_t size,
 void crash_install(void)
 {
     if (!HAS_SANITIZER) {
-        (void)dl_iterate_phdr(inspect_program, NULL);
+        (void)dl_iterate_phdr(inspect_program, nullptr);
         set_fatal_handlers(crash_on_signal);
     }
 }

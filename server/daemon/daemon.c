@@ -159,7 +159,7 @@ static void env_log_compact(void *context, raft_index index,
      * A raft.db that was deleted or moved may not have that entry. At shutdown,
      * the log thread exits first.
      */
-    if (!d->scrub.has_lost_files && d->logthread != NULL) {
+    if (!d->scrub.has_lost_files && d->logthread != nullptr) {
         logthread_compact(d->logthread, index, configuration);
     }
 }
@@ -190,7 +190,7 @@ static void env_report(void *context, const Pawl__Peer__V1__Report *of_node)
 
     arena_init(&arena);
     /* The service is NULL while the member is stopping. */
-    if (d->service != NULL) {
+    if (d->service != nullptr) {
         report.stats = stats_of_self(d->api->stats, &arena);
     }
     peers_report(d->peers, &report);
@@ -318,7 +318,7 @@ static struct node_env effects(struct daemon *d)
         .level_reached = env_level_reached,
     };
 
-    if (d->config.observe != NULL) {
+    if (d->config.observe != nullptr) {
         d->config.observe(d->config.context, &env);
     }
     return env;
@@ -521,7 +521,7 @@ struct daemon *daemon_new(const struct daemon_config *config, struct start *s,
      * Skip the check of the peer URLs for a simulated member, which listens on
      * no address.
      */
-    d->advertise.is_done = s->config.options->listen_peer_urls == NULL;
+    d->advertise.is_done = s->config.options->listen_peer_urls == nullptr;
     datadir_loaded(&s->dir);
     return d;
 }
@@ -613,17 +613,17 @@ void daemon_scrub(struct daemon *d)
 void daemon_stop(struct daemon *d, bool write)
 {
     api_free(d->api);
-    d->api = NULL;
-    d->service = NULL;
+    d->api = nullptr;
+    d->service = nullptr;
     /* The log is synced first, because the last changes wait for that. */
     logthread_free(d->logthread);
-    d->logthread = NULL;
+    d->logthread = nullptr;
     if (write) {
         node_flush_state(d->node);
     }
     snapshots_stop(d->snapshots);
     statethread_free(d->statethread);
-    d->statethread = NULL;
+    d->statethread = nullptr;
     if (write) {
         scrub_stop(&d->scrub, d->start->dir.statedb);
     }

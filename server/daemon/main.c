@@ -206,8 +206,8 @@ static void listen_to_signals(struct pawld *p)
 {
     p->interrupt = evsignal_new(p->base, SIGINT, on_signal, p);
     p->terminate = evsignal_new(p->base, SIGTERM, on_signal, p);
-    event_add(p->interrupt, NULL);
-    event_add(p->terminate, NULL);
+    event_add(p->interrupt, nullptr);
+    event_add(p->terminate, nullptr);
 }
 
 /* ---- ports --------------------------------------------------------------- */
@@ -217,9 +217,9 @@ static void listen_to_signals(struct pawld *p)
 static void warn_if_name_is_loopback(const char *address, const char *flag)
 {
     char *host = url_host(address);
-    bool is_public_name = url_socket_path(address) == NULL &&
+    bool is_public_name = url_socket_path(address) == nullptr &&
                           !url_is_ip_address(host) &&
-                          strstr(host, "localhost") == NULL;
+                          strstr(host, "localhost") == nullptr;
     struct addrinfo *ai;
 
     if (is_public_name && net_is_loopback(address) &&
@@ -242,17 +242,17 @@ static void listen_on(const struct pawld *p, struct rpc_server *server,
                       const char *urls, const char *flag)
 {
     size_t n;
-    char **list = url_list(urls != NULL ? urls : "", &n);
+    char **list = url_list(urls != nullptr ? urls : "", &n);
 
     for (size_t i = 0; i < n; i++) {
         char *address = url_client_address(list[i]);
         const char *path = url_socket_path(list[i]);
-        struct tls *tls = url_uses_tls(list[i]) ? p->tls : NULL;
+        struct tls *tls = url_uses_tls(list[i]) ? p->tls : nullptr;
         int error;
 
         rpc_server_use_tls(server, server == p->members ? p->peertls.tls : tls);
-        error = rpc_server_listen(server, address, NULL);
-        if (error == 0 && path != NULL && chmod(path, p->socket_mode) != 0) {
+        error = rpc_server_listen(server, address, nullptr);
+        if (error == 0 && path != nullptr && chmod(path, p->socket_mode) != 0) {
             error = errno;
         }
         if (error != 0) {
@@ -270,7 +270,7 @@ static void listen_on(const struct pawld *p, struct rpc_server *server,
 static bool is_exposed(const char *urls, bool only_http)
 {
     size_t n;
-    char **list = url_list(urls != NULL ? urls : "", &n);
+    char **list = url_list(urls != nullptr ? urls : "", &n);
     bool found = false;
 
     for (size_t i = 0; i < n && !found; i++) {
@@ -293,7 +293,7 @@ static bool is_exposed_to_clients(const struct options *o, bool only_http)
 /* A container usually has a loopback interface of its own. */
 static void warn_if_container_is_unreachable(const struct options *o)
 {
-    if (images_own_volume() != NULL && !is_exposed_to_clients(o, false)) {
+    if (images_own_volume() != nullptr && !is_exposed_to_clients(o, false)) {
         log_line(LOG_WARN,
                  "listening for clients only on %s, so other containers and "
                  "published ports cannot reach this member over the network; "
@@ -336,7 +336,7 @@ static void on_slow(void *context, const struct rpc_call *c,
  */
 static void check_certificates(struct pawld *p)
 {
-    if (p->tls != NULL && tls_refresh(p->tls)) {
+    if (p->tls != nullptr && tls_refresh(p->tls)) {
         rpc_loop_check_certificates(p->loop);
         tlsoptions_warn_of_urls(p->tls, "cert-file", false,
                                 p->options.advertise_client_urls);
@@ -359,7 +359,7 @@ static void read_certificates(void *context, const struct job_list *jobs)
     const struct pawld *p = context;
 
     (void)jobs; /* only p->tls_job */
-    if (p->tls != NULL) {
+    if (p->tls != nullptr) {
         tls_read_files(p->tls);
     }
     tls_read_files(p->peertls.tls);
@@ -397,7 +397,7 @@ static void start_tls_reader(struct pawld *p)
     const struct worker_config config = {
         .name = "certificates", .run = read_certificates, .context = p};
 
-    if (p->tls != NULL) {
+    if (p->tls != nullptr) {
         tls_leave_reading_to_owner(p->tls);
     }
     tls_leave_reading_to_owner(p->peertls.tls);
@@ -421,7 +421,7 @@ static void serve_ports(struct pawld *p, const struct rpc_limits *limits)
      * As in etcd, the metrics port accepts any Host, because probes may use any
      * address.
      */
-    ports[1].gateway.hosts = NULL;
+    ports[1].gateway.hosts = nullptr;
     p->gateway = gateway_new(&ports[0].gateway);
     gateway_serve(p->gateway, p->clients);
     p->metrics_gateway = gateway_new(&ports[1].gateway);
@@ -532,7 +532,7 @@ static void on_time(void *context)
 
 static enum start_status wait_for_members(struct pawld *p)
 {
-    struct looptimer *timer = looptimer_new(p->base, on_time, NULL);
+    struct looptimer *timer = looptimer_new(p->base, on_time, nullptr);
     uint64_t since_ms = 0;
     enum start_status status;
 
@@ -635,16 +635,16 @@ static void open_audit_log(struct pawld *p)
 {
     const char *path = p->options.audit_log;
 
-    if (path == NULL) {
+    if (path == nullptr) {
         return;
     }
     p->audit = audit_new(p->base, path);
-    if (p->audit == NULL) {
+    if (p->audit == nullptr) {
         log_die("cannot open the audit log %s: %s", path, strerror(errno));
     }
     audit_set_waiting_max(p->audit, p->bounds.audit);
     p->hangup = evsignal_new(p->base, SIGHUP, on_hangup, p);
-    event_add(p->hangup, NULL);
+    event_add(p->hangup, nullptr);
 }
 
 static void begin(struct pawld *p)
@@ -658,7 +658,7 @@ static void begin(struct pawld *p)
     config.is_exposed = is_exposed(p->options.listen_peer_urls, false);
     config.ports = (struct service_ports){
         .client_tls = p->tls,
-        .admits_any_client = (ca == NULL || ca[0] == '\0') &&
+        .admits_any_client = (ca == nullptr || ca[0] == '\0') &&
                              is_exposed_to_clients(&p->options, false),
         .has_clear_text = is_exposed_to_clients(&p->options, true),
         .admits_any_peer =
@@ -667,7 +667,7 @@ static void begin(struct pawld *p)
     p->start->identify.has_peer_credentials = p->peertls.requires_ca_or_secret;
     p->start->identify.serves_any_peer_as_client =
         config.is_exposed ? config.ports.admits_any_client
-                          : ca == NULL || ca[0] == '\0';
+                          : ca == nullptr || ca[0] == '\0';
     config.audit = p->audit;
     config.on_diverged = on_diverged;
     config.on_state_corrupt = on_state_corrupt;
@@ -775,7 +775,7 @@ static void report_to_manager(struct pawld *p)
         return;
     }
     problem = quorum_problem(p->daemon->quorum);
-    if (problem != NULL) {
+    if (problem != nullptr) {
         notifier_report(p->notifier, "%s", problem);
     } else if (leader == p->options.member_id) {
         notifier_report(p->notifier, "this member is the leader");
@@ -798,7 +798,7 @@ static void log_when_ready(struct pawld *p)
         return;
     }
     self = service_own_member(s);
-    if (self != NULL && self->n_client_urls > 0 &&
+    if (self != nullptr && self->n_client_urls > 0 &&
         raft_leader(node_raft(s->node)) != 0 && !service_is_joining(s) &&
         service_check_local(s) == ST_OK) {
         log_line(LOG_INFO, "ready to serve client requests");
@@ -888,7 +888,7 @@ static void shut_down(struct pawld *p)
     gateway_free(p->metrics_gateway);
     daemon_stop(p->daemon, true);
     daemon_free(p->daemon);
-    if (p->audit != NULL) {
+    if (p->audit != nullptr) {
         event_free(p->hangup);
         audit_free(p->audit);
     }
@@ -930,9 +930,9 @@ static void check_sticky_data_dir(const struct options *o)
     struct stat st;
     char *error = stat(o->data_dir, &st) == 0 && (st.st_mode & S_ISVTX) != 0
                       ? claim_check_data_dir(o->data_dir, o->member_dir)
-                      : NULL;
+                      : nullptr;
 
-    if (error != NULL) {
+    if (error != nullptr) {
         log_die("%s", error);
     }
 }
@@ -945,7 +945,7 @@ static void drop_privileges(struct pawld *p)
 {
     const struct options *o = &p->options;
 
-    if (o->restore_from != NULL) {
+    if (o->restore_from != nullptr) {
         check_sticky_data_dir(o);
         restore_drop_privileges(&p->options);
     } else if (o->is_init) {
@@ -955,7 +955,7 @@ static void drop_privileges(struct pawld *p)
                     o->data_dir);
         }
         check_sticky_data_dir(o);
-        owner_become(o->member_dir, NULL, 0);
+        owner_become(o->member_dir, nullptr, 0);
     }
     /* Except for sockets, only this user may access the files of pawld. */
     p->socket_mode = 0777 & ~umask(077);
@@ -1018,7 +1018,7 @@ static struct event_base *new_event_base(void)
     event_config_set_flag(config, EVENT_BASE_FLAG_PRECISE_TIMER);
     base = event_base_new_with_config(config);
     event_config_free(config);
-    if (base == NULL) {
+    if (base == nullptr) {
         log_die("cannot create the libevent event loop");
     }
     return base;
@@ -1053,7 +1053,7 @@ static void configure_sqlite(void)
     (void)sqlite3_config(SQLITE_CONFIG_MULTITHREAD);
     sqlitehooks_install();
     lockwait_install();
-    (void)sigaction(SIGBUS, &bus_error, NULL); /* cannot fail */
+    (void)sigaction(SIGBUS, &bus_error, nullptr); /* cannot fail */
 }
 
 static int restore(struct options *o)
@@ -1061,13 +1061,13 @@ static int restore(struct options *o)
     int lock; /* the lock is held until the process exits */
     char *error = claim_check_data_dir(o->data_dir, o->member_dir);
 
-    if (error == NULL) {
+    if (error == nullptr) {
         error = claim_lock(o->member_dir, true, &lock);
     }
-    if (error == NULL) {
+    if (error == nullptr) {
         error = claim_check_writable(o->member_dir);
     }
-    if (error != NULL) {
+    if (error != nullptr) {
         log_die("%s", error);
     }
     configure_sqlite();
@@ -1082,19 +1082,19 @@ static int restore(struct options *o)
 /* The directory is not locked, because its member may be waiting in it. */
 static int request_init(struct options *o)
 {
-    static const char *const of_waiting_member[] = {"peerkey*", NULL};
+    static const char *const of_waiting_member[] = {"peerkey*", nullptr};
     char *error = claim_check_data_dir(o->data_dir, o->member_dir);
 
-    if (error == NULL) {
+    if (error == nullptr) {
         error = claim_check_unused(o->member_dir, of_waiting_member);
     }
-    if (error == NULL) {
+    if (error == nullptr) {
         error = claim_create_for_owner(o->data_dir, o->member_dir);
     }
-    if (error == NULL) {
+    if (error == nullptr) {
         error = markers_write_init(o->member_dir);
     }
-    if (error != NULL) {
+    if (error != nullptr) {
         log_die("--init: %s", error);
     }
     log_line(LOG_INFO,
@@ -1110,7 +1110,7 @@ static void ignore_unless_handled(int number)
 {
     struct sigaction now;
 
-    if (sigaction(number, NULL, &now) == 0 && now.sa_handler == SIG_DFL) {
+    if (sigaction(number, nullptr, &now) == 0 && now.sa_handler == SIG_DFL) {
         signal(number, SIG_IGN);
     }
 }
@@ -1137,7 +1137,7 @@ static void ignore_signals(void)
 
 int main(int argc, char **argv)
 {
-    struct pawld p = {.start_time = time(NULL)};
+    struct pawld p = {.start_time = time(nullptr)};
     enum options_result parsed;
 
     crash_install();
@@ -1160,7 +1160,7 @@ int main(int argc, char **argv)
     drop_privileges(&p);
     logger_start();
     event_set_log_callback(on_libevent_message);
-    if (p.options.restore_from != NULL) {
+    if (p.options.restore_from != nullptr) {
         return restore(&p.options);
     }
     if (p.options.is_init) {

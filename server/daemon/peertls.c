@@ -13,7 +13,7 @@
 /* Returns NULL for a flag that is missing or empty. */
 static const char *given(const char *value)
 {
-    return value != NULL && value[0] != '\0' ? value : NULL;
+    return value != nullptr && value[0] != '\0' ? value : nullptr;
 }
 
 /* ---- member keys --------------------------------------------------------- */
@@ -29,7 +29,7 @@ static const char *given(const char *value)
  */
 static char *read_secret(const char *path, char **error)
 {
-    char text[16384], *secret = NULL;
+    char text[16384], *secret = nullptr;
     size_t size = 0, end = 0;
     int failed = files_read(path, text, sizeof(text) - 1, &size);
     bool has_more;
@@ -79,21 +79,21 @@ static bool use_own_key(struct peertls *p, const struct options *o,
                                 .role = TLS_ROLE_PEER,
                                 .min_version = TLS_VERSION_1_3};
     const char *path = given(o->cluster_secret_file);
-    char *certificate, *key, *ca, *secret = NULL;
+    char *certificate, *key, *ca, *secret = nullptr;
 
-    if (path != NULL && (secret = read_secret(path, error)) == NULL) {
+    if (path != nullptr && (secret = read_secret(path, error)) == nullptr) {
         return false;
     }
     peer_key_certify(&p->key, secret, &certificate, &key, &ca);
     config.cert = certificate;
     config.key = key;
     config.unknown_ca_error =
-        secret != NULL ? "cluster secret mismatch: the peer has a different "
+        secret != nullptr ? "cluster secret mismatch: the peer has a different "
                          "--cluster-secret-file, or none"
                        : "the cluster secret is missing: the peer uses "
                          "--cluster-secret-file or --peer-trusted-ca-file, but "
                          "the local member does not";
-    if (ca != NULL) {
+    if (ca != nullptr) {
         config.check = TLS_CHECK_CA;
         config.ca = ca;
         /* Accept any host name, because the key identifies the member. */
@@ -104,7 +104,7 @@ static bool use_own_key(struct peertls *p, const struct options *o,
     mem_free_secret(key);
     free(ca);
     mem_free_secret(secret);
-    return p->tls != NULL;
+    return p->tls != nullptr;
 }
 
 /* ---- CA certificates ----------------------------------------------------- */
@@ -112,7 +112,7 @@ static bool use_own_key(struct peertls *p, const struct options *o,
 static void on_reload(void *context, const char *error)
 {
     (void)context;
-    if (error == NULL) {
+    if (error == nullptr) {
         log_line(LOG_INFO, "reloaded the peer certificate");
     } else {
         log_line(LOG_ERROR,
@@ -132,12 +132,12 @@ static void on_reload(void *context, const char *error)
 static bool needs_server_usage(const struct options *o)
 {
     const char *ca = given(o->peer_trusted_ca_file);
-    bool is_of_clients = ca != NULL && o->trusted_ca_file != NULL &&
+    bool is_of_clients = ca != nullptr && o->trusted_ca_file != nullptr &&
                          strcmp(ca, o->trusted_ca_file) == 0;
 
-    return given(o->peer_cert_allowed_cn) == NULL &&
-           given(o->peer_cert_allowed_hostname) == NULL &&
-           (given(o->peer_client_cert_file) == NULL || is_of_clients);
+    return given(o->peer_cert_allowed_cn) == nullptr &&
+           given(o->peer_cert_allowed_hostname) == nullptr &&
+           (given(o->peer_client_cert_file) == nullptr || is_of_clients);
 }
 
 /*
@@ -158,11 +158,11 @@ static const char *certificate_flag(const struct options *o)
     };
 
     for (size_t i = 0; i < ARRAY_LENGTH(flags); i++) {
-        if (given(flags[i][1]) != NULL) {
+        if (given(flags[i][1]) != nullptr) {
             return flags[i][0];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Each member is both a client and a server of the others, so both sides always
@@ -186,39 +186,39 @@ static bool use_certificates(struct peertls *p, const struct options *o,
         .on_reload = on_reload,
     };
 
-    if (config.cert_file == NULL || config.key_file == NULL ||
-        config.ca_file == NULL) {
+    if (config.cert_file == nullptr || config.key_file == nullptr ||
+        config.ca_file == nullptr) {
         *error = mem_printf("--%s requires --%s", certificate_flag(o),
-                            config.cert_file == NULL  ? "peer-cert-file"
-                            : config.key_file == NULL ? "peer-key-file"
+                            config.cert_file == nullptr  ? "peer-cert-file"
+                            : config.key_file == nullptr ? "peer-key-file"
                                                       : "peer-trusted-ca-file");
-    } else if ((config.client_cert_file == NULL) !=
-               (config.client_key_file == NULL)) {
+    } else if ((config.client_cert_file == nullptr) !=
+               (config.client_key_file == nullptr)) {
         *error = mem_printf("--peer-client-cert-file and "
                             "--peer-client-key-file must be given together");
-    } else if (config.names != NULL && config.hosts != NULL) {
+    } else if (config.names != nullptr && config.hosts != nullptr) {
         *error = mem_printf("--peer-cert-allowed-cn cannot be used with "
                             "--peer-cert-allowed-hostname");
-    } else if (given(o->cluster_secret_file) != NULL) {
+    } else if (given(o->cluster_secret_file) != nullptr) {
         *error = mem_printf(
             "--cluster-secret-file cannot be used with --peer-cert-file");
     } else {
         p->tls = tls_context_new(&config, error);
     }
-    return p->tls != NULL;
+    return p->tls != nullptr;
 }
 
 /* ---- struct peertls ------------------------------------------------------ */
 
 bool peertls_init(struct peertls *p, const struct options *o, char **error)
 {
-    bool has_certificates = certificate_flag(o) != NULL;
+    bool has_certificates = certificate_flag(o) != nullptr;
     int failed;
 
     *p = (struct peertls){};
     /* The key is the first file that pawld reads in the data directory. */
     *error = claim_check_writable(o->member_dir);
-    if (*error != NULL) {
+    if (*error != nullptr) {
         return false;
     }
     failed = peer_key_load(&p->key, o->member_dir);
@@ -232,7 +232,7 @@ bool peertls_init(struct peertls *p, const struct options *o, char **error)
         return false;
     }
     p->requires_ca_or_secret =
-        has_certificates || given(o->cluster_secret_file) != NULL;
+        has_certificates || given(o->cluster_secret_file) != nullptr;
     p->trust = trust_new(p->tls, &p->key, has_certificates);
     return true;
 }

@@ -33,9 +33,9 @@ static void close_file(struct readahead *r)
 {
     (void)sqlite3_close(r->connection); /* nothing was written */
     free(r->bytes);
-    r->connection = NULL;
-    r->file = NULL;
-    r->bytes = NULL;
+    r->connection = nullptr;
+    r->file = nullptr;
+    r->bytes = nullptr;
 }
 
 static void open_file(void *context, const struct job_list *jobs)
@@ -46,7 +46,7 @@ static void open_file(void *context, const struct job_list *jobs)
     r->bytes = mem_alloc(STEP_BYTES, 1);
     if (sqlite3_open_v2(r->path, &r->connection,
                         SQLITE_OPEN_READONLY | SQLITE_OPEN_NOMUTEX,
-                        NULL) != SQLITE_OK ||
+                        nullptr) != SQLITE_OK ||
         sqlite3_file_control(r->connection, "main", SQLITE_FCNTL_FILE_POINTER,
                              &r->file) != SQLITE_OK) {
         close_file(r);
@@ -61,7 +61,7 @@ static void on_opened(struct job *j)
 /* The bytes are read only so that the kernel caches them. */
 static bool read_bytes(const struct readahead *r)
 {
-    ASSERT(r->bytes != NULL);
+    ASSERT(r->bytes != nullptr);
     return r->file->pMethods->xRead(r->file, r->bytes, STEP_BYTES,
                                     (sqlite3_int64)r->at) == SQLITE_OK;
 }
@@ -71,7 +71,7 @@ static bool read_bytes(const struct readahead *r)
 static bool read_step(void *context)
 {
     struct readahead *r = context;
-    bool has_work = r->file != NULL && r->at < r->bytes_max;
+    bool has_work = r->file != nullptr && r->at < r->bytes_max;
 
     if (!has_work || !read_bytes(r)) {
         close_file(r);

@@ -53,7 +53,7 @@ struct start *start_new(const struct start_config *config)
 
 void start_free(struct start *s)
 {
-    if (s == NULL) {
+    if (s == nullptr) {
         return;
     }
     joiner_free(s->joiner);
@@ -110,14 +110,14 @@ static void set_state(struct start *s, enum start_state next)
     };
 
     ASSERT((allowed_from[next] & 1u << s->state) != 0);
-    ASSERT((s->joiner != NULL) == (next == STATE_JOINING));
+    ASSERT((s->joiner != nullptr) == (next == STATE_JOINING));
     s->state = next;
 }
 
 /* Store the message for start_error(), and free it. */
 static void set_error(struct start *s, char *error)
 {
-    ASSERT(error != NULL);
+    ASSERT(error != nullptr);
     (void)snprintf(s->error, sizeof(s->error), "%s", error); /* may truncate */
     free(error);
 }
@@ -140,7 +140,7 @@ static char *lock_directory(struct start *s, bool create)
 {
     const char *path = s->config.options->member_dir;
 
-    return s->dir_fd < 0 ? claim_lock(path, create, &s->dir_fd) : NULL;
+    return s->dir_fd < 0 ? claim_lock(path, create, &s->dir_fd) : nullptr;
 }
 
 /* Close any open databases, and find out which files the data directory has
@@ -148,11 +148,11 @@ static char *lock_directory(struct start *s, bool create)
 static char *rescan_directory(struct start *s)
 {
     datadir_release(&s->dir);
-    if (datadir_scan(&s->dir, s->config.options->member_dir, NULL) !=
+    if (datadir_scan(&s->dir, s->config.options->member_dir, nullptr) !=
         DATADIR_OK) {
         return mem_strdup(s->dir.error);
     }
-    return NULL;
+    return nullptr;
 }
 
 static char *save_member_key(struct start *s)
@@ -164,7 +164,7 @@ static char *save_member_key(struct start *s)
         return mem_printf("cannot write the member key to %s: %s", member_dir,
                           strerror(error));
     }
-    return NULL;
+    return nullptr;
 }
 
 /*
@@ -179,8 +179,8 @@ static char *check_name(const struct start *s, const struct members *ms,
     const struct member *self = members_find(ms, id);
     const char *name = s->config.options->name;
 
-    if (self == NULL || strcmp(self->name, name) == 0) {
-        return NULL;
+    if (self == nullptr || strcmp(self->name, name) == 0) {
+        return nullptr;
     }
     for (size_t i = 0; i < ms->n; i++) {
         const struct member *m = &ms->list[i];
@@ -192,7 +192,7 @@ static char *check_name(const struct start *s, const struct members *ms,
                               name, m->id, members_label(ms, id).text);
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* ---- 1. inspect the data directory --------------------------------------- */
@@ -212,10 +212,10 @@ static enum start_status inspect_directory(struct start *s)
     unsigned feature_level = s->config.release->level;
     char *error = claim_check_data_dir(o->data_dir, o->member_dir);
 
-    if (error == NULL && files_exist(o->member_dir)) {
+    if (error == nullptr && files_exist(o->member_dir)) {
         error = lock_directory(s, false);
     }
-    if (error != NULL) {
+    if (error != nullptr) {
         return fail(s, error);
     }
 
@@ -234,10 +234,10 @@ static enum start_status inspect_directory(struct start *s)
     /* This reads the marker "bootstrap", and completes a --force-new-cluster
      * that a crash has interrupted. */
     error = force_new_cluster_finish(o->member_dir, &s->marker);
-    if (error == NULL) {
+    if (error == nullptr) {
         error = rescan_directory(s);
     }
-    if (error != NULL) {
+    if (error != nullptr) {
         return fail(s, error);
     }
 
@@ -250,8 +250,8 @@ static enum start_status inspect_directory(struct start *s)
                                   "contains no data",
                                   o->data_dir));
     }
-    error = was_restored(s) ? NULL : claim_check_no_restore(o->data_dir);
-    return error != NULL ? fail(s, error) : begin_join(s);
+    error = was_restored(s) ? nullptr : claim_check_no_restore(o->data_dir);
+    return error != nullptr ? fail(s, error) : begin_join(s);
 }
 
 /* ---- 2. the first start: join or bootstrap a cluster --------------------- */
@@ -277,7 +277,7 @@ static char *configure_from_flags(const struct start *s, struct join_config *c)
             "--initial-cluster-state existing requires --initial-cluster to "
             "list the members of the cluster to join");
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Does the list have a member with the name or the peer URL of this server? */
@@ -323,7 +323,7 @@ static char *configure_from_restore(struct start *s, struct join_config *c)
     const struct members *initial_members = &s->restored.initial_members;
     char *error = restored_cluster_read(&s->restored, o->member_dir);
 
-    if (error != NULL) {
+    if (error != nullptr) {
         return error;
     }
     /* With this flag, the member would immediately split off from the other
@@ -345,7 +345,7 @@ static char *configure_from_restore(struct start *s, struct join_config *c)
     if (initial_members->n > 1) {
         advertise_warn_unless_listening(o, &c->self);
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Initialise the data directory for the first start. The member key, which
@@ -355,11 +355,11 @@ static char *prepare_directory(struct start *s)
 {
     char *error = lock_directory(s, true);
 
-    if (error == NULL) {
+    if (error == nullptr) {
         error =
             markers_write_bootstrap(s->config.options->member_dir, s->marker);
     }
-    return error != NULL ? error : save_member_key(s);
+    return error != nullptr ? error : save_member_key(s);
 }
 
 static enum start_status continue_join(struct start *s);
@@ -373,14 +373,14 @@ static enum start_status begin_join(struct start *s)
     s->marker.step = BOOTSTRAP_FIRST_START;
     error = was_restored(s) ? configure_from_restore(s, &c)
                             : configure_from_flags(s, &c);
-    if (error == NULL) {
+    if (error == nullptr) {
         error = prepare_directory(s);
     }
-    if (error != NULL) {
+    if (error != nullptr) {
         return fail(s, error);
     }
     s->joiner = joiner_new(&c);
-    if (s->config.options->cluster_is_from_dns && s->discovery == NULL) {
+    if (s->config.options->cluster_is_from_dns && s->discovery == nullptr) {
         s->discovery = discovery_new(s->config.options);
     }
     set_state(s, STATE_JOINING);
@@ -410,9 +410,9 @@ static enum start_status continue_join(struct start *s)
         return START_WAITING;
     }
     joiner_free(s->joiner);
-    s->joiner = NULL;
+    s->joiner = nullptr;
     discovery_free(s->discovery);
-    s->discovery = NULL;
+    s->discovery = nullptr;
     if (outcome == JOIN_REMOVED) {
         return START_REMOVED;
     }
@@ -420,7 +420,7 @@ static enum start_status continue_join(struct start *s)
         return fail(s, mem_strdup(s->joined.text));
     }
     error = check_name(s, &s->joined.members, s->joined.member_id);
-    if (error != NULL) {
+    if (error != nullptr) {
         return fail(s, error);
     }
     s->config.options->cluster_id = s->joined.cluster_id;
@@ -436,7 +436,7 @@ static enum start_status restart_join(struct start *s, char *cluster)
     log_line(LOG_INFO, "the SRV records have changed; the members are now %s",
              cluster);
     joiner_free(s->joiner);
-    s->joiner = NULL;
+    s->joiner = nullptr;
     set_state(s, STATE_INSPECTING);
     if (!initialcluster_replace(s->config.options, cluster)) {
         return fail(
@@ -460,7 +460,7 @@ static char *create_log(struct start *s)
     /* The wait for the other members may have taken hours, so the files may
      * have changed. */
     error = rescan_directory(s);
-    if (error != NULL) {
+    if (error != nullptr) {
         return error;
     }
     if (s->dir.has_log || s->dir.has_state != has_restored_state) {
@@ -471,12 +471,12 @@ static char *create_log(struct start *s)
     if (has_restored_state) {
         error = bootstrap_set_cluster(member_dir, options.cluster_id);
     }
-    if (error == NULL) {
+    if (error == nullptr) {
         options.path = s->dir.raft_path;
         error = bootstrap_create_log(options, &s->restored.log,
                                      &s->joined.bootstrap);
     }
-    return error != NULL ? error : rescan_directory(s);
+    return error != nullptr ? error : rescan_directory(s);
 }
 
 /*
@@ -490,7 +490,7 @@ static char *remove_markers(struct start *s)
     struct options *o = s->config.options;
     char *error = markers_remove_init(o->member_dir);
 
-    if (error != NULL) {
+    if (error != nullptr) {
         return error;
     }
     if (s->marker.step != BOOTSTRAP_FORCED || !o->force) {
@@ -501,7 +501,7 @@ static char *remove_markers(struct start *s)
              "already created at an earlier start. Remove the flag. To force a "
              "new cluster again, first start once without it");
     o->force = false;
-    return NULL;
+    return nullptr;
 }
 
 /* Returns the size of a WAL, in pages. Unless it is configured, it is chosen so
@@ -580,7 +580,7 @@ static char *force_new_cluster(struct start *s)
     char *cause = force_prepare(&s->dir, start_describe_self(s));
     char *error;
 
-    if (cause != NULL) {
+    if (cause != nullptr) {
         error = mem_printf("--force-new-cluster: %s", cause);
         free(cause);
         return error;
@@ -588,7 +588,7 @@ static char *force_new_cluster(struct start *s)
     o->force = false;
     datadir_release(&s->dir);
     error = force_new_cluster_finish(o->member_dir, &s->marker);
-    return error != NULL ? error : rescan_directory(s);
+    return error != nullptr ? error : rescan_directory(s);
 }
 
 static enum start_status fail_directory(struct start *s,
@@ -608,14 +608,14 @@ static enum start_status finish_load(struct start *s,
 {
     /* The name is checked before --force-new-cluster, which cannot be
      * undone. */
-    char *error = status == DATADIR_OK ? check_stored_name(s) : NULL;
+    char *error = status == DATADIR_OK ? check_stored_name(s) : nullptr;
 
-    if (error != NULL) {
+    if (error != nullptr) {
         return fail(s, error);
     }
     if (status == DATADIR_OK && s->config.options->force) {
         error = force_new_cluster(s);
-        if (error != NULL) {
+        if (error != nullptr) {
             return fail(s, error);
         }
         status = load_directory(s);
@@ -634,8 +634,8 @@ static enum start_status finish_load(struct start *s,
     case DATADIR_TOO_NEW:
         return fail_directory(s, status);
     }
-    ASSERT(s->dir.store != NULL);
-    ASSERT(s->dir.applier != NULL);
+    ASSERT(s->dir.store != nullptr);
+    ASSERT(s->dir.applier != nullptr);
     set_state(s, STATE_READY);
     return START_READY;
 }
@@ -646,22 +646,22 @@ static enum start_status open_directory(struct start *s)
     bool is_first_start = s->joined.member_id != 0;
     char *error;
 
-    ASSERT(s->space == NULL);
+    ASSERT(s->space == nullptr);
     /* The Identify service reports "no data" while initial_member is set, and
      * must no longer do so. */
-    ASSERT(s->identify.initial_member == NULL);
-    error = is_first_start ? create_log(s) : NULL;
-    if (error != NULL) {
+    ASSERT(s->identify.initial_member == nullptr);
+    error = is_first_start ? create_log(s) : nullptr;
+    if (error != nullptr) {
         return fail(s, error);
     }
     /* Start to monitor free disk space, and to manage the disk reserve. */
     s->space = space_new(o->member_dir, o->disk_reserve_bytes);
     snapshots_clean(o->member_dir, space_is_low(s->space));
     error = remove_markers(s);
-    if (error == NULL) {
+    if (error == nullptr) {
         error = save_member_key(s);
     }
-    return error != NULL ? fail(s, error) : finish_load(s, load_directory(s));
+    return error != nullptr ? fail(s, error) : finish_load(s, load_directory(s));
 }
 
 /* ---- 4. repair a corrupt log --------------------------------------------- */
@@ -715,7 +715,7 @@ enum start_status start_step(struct start *s)
         return inspect_directory(s);
     case STATE_JOINING:
         cluster = discovery_take_change(s->discovery);
-        return cluster != NULL ? restart_join(s, cluster) : continue_join(s);
+        return cluster != nullptr ? restart_join(s, cluster) : continue_join(s);
     case STATE_IDENTIFIED:
         return open_directory(s);
     case STATE_REPAIRING:

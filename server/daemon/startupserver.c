@@ -214,7 +214,7 @@ startup_server_new(struct event_base *main_base,
         .name = "waiting", .run = serve, .context = s};
 
     s->base = event_base_new();
-    if (s->base == NULL) {
+    if (s->base == nullptr) {
         log_die("cannot create the libevent event loop");
     }
     s->loop = rpc_loop_new(s->base);

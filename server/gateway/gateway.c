@@ -110,7 +110,7 @@ static const struct route *find_route(const char *path)
             return &routes[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static bool is_method(const struct rpc_call *c, const char *method)
@@ -122,11 +122,11 @@ static void serve_route(struct http_request *r)
 {
     const struct route *route = find_route(r->path);
 
-    if (route == NULL) {
+    if (route == nullptr) {
         http_respond_text(r, 404, "404 page not found\n");
     } else if (!is_method(r->call, "GET") && !is_method(r->call, "HEAD")) {
         http_respond_text(r, 405, "Method Not Allowed\n");
-    } else if (r->service == NULL && route->needs_service) {
+    } else if (r->service == nullptr && route->needs_service) {
         http_respond_text(
             r, 503,
             arena_printf(rpc_call_arena(r->call), "%s\n", startup_text().text));
@@ -144,7 +144,7 @@ static void on_request(struct rpc_call *c)
 
     r->call = c;
     r->api = g->api;
-    r->service = g->api != NULL ? &g->api->service : NULL;
+    r->service = g->api != nullptr ? &g->api->service : nullptr;
     r->config = &g->config;
     r->path = arena_printf(rpc_call_arena(c), "%.*s", (int)size, target);
     r->query = target[size] == '?' ? target + size + 1 : "";
@@ -165,10 +165,10 @@ static void on_close(struct rpc_call *c)
 {
     struct http_request *r = rpc_http_state(c);
 
-    if (r->cancel != NULL) {
+    if (r->cancel != nullptr) {
         r->cancel(r);
     }
-    if (r->json != NULL) {
+    if (r->json != nullptr) {
         json_call_close(r->json);
     }
 }
@@ -211,5 +211,5 @@ void gateway_free(struct gateway *g)
 
 const char *gateway_route_path(size_t i)
 {
-    return i < ARRAY_LENGTH(routes) ? routes[i].path : NULL;
+    return i < ARRAY_LENGTH(routes) ? routes[i].path : nullptr;
 }

@@ -31,13 +31,13 @@ struct quorum_check {
 static void finish(struct quorum_check *p, const char *why)
 {
     looptimer_free(p->timer);
-    p->request->cancel = NULL;
+    p->request->cancel = nullptr;
     p->done(p->request, why);
 }
 
 static void on_read(struct node_read *read, enum status st)
 {
-    finish((struct quorum_check *)read, st == ST_OK ? NULL : status_text(st));
+    finish((struct quorum_check *)read, st == ST_OK ? nullptr : status_text(st));
 }
 
 static void on_timeout(void *context)
@@ -66,7 +66,7 @@ static void start_quorum_check(struct http_request *r,
     const char *fault = node_disk_fault(r->service->node);
 
     /* The read might succeed from memory, but the member rejects writes. */
-    if (fault != NULL) {
+    if (fault != nullptr) {
         done(r, fault);
         return;
     }
@@ -99,19 +99,19 @@ static void respond_health(struct http_request *r, const char *why)
 {
     const char *text = arena_printf(
         rpc_call_arena(r->call), "{\"health\":\"%s\",\"reason\":\"%s\"}%s",
-        why == NULL ? "true" : "false", why == NULL ? "" : why,
-        why == NULL ? "" : "\n");
+        why == nullptr ? "true" : "false", why == nullptr ? "" : why,
+        why == nullptr ? "" : "\n");
 
-    if (r->service != NULL) {
-        r->api->health.successes += why == NULL;
-        r->api->health.failures += why != NULL;
+    if (r->service != nullptr) {
+        r->api->health.successes += why == nullptr;
+        r->api->health.failures += why != nullptr;
     }
-    http_respond_text(r, why == NULL ? 200 : 503, text);
+    http_respond_text(r, why == nullptr ? 200 : 503, text);
 }
 
 static void on_health(struct http_request *r, const char *why)
 {
-    if (why != NULL) {
+    if (why != nullptr) {
         why = arena_printf(rpc_call_arena(r->call), "RANGE ERROR:%s", why);
     }
     respond_health(r, why);
@@ -135,14 +135,14 @@ static const char *check_serializable(const struct service *s)
 {
     enum status st = service_check_local(s);
 
-    return st == ST_OK ? NULL : status_text(st);
+    return st == ST_OK ? nullptr : status_text(st);
 }
 
 void serve_health(struct http_request *r)
 {
     const struct service *s = r->service;
 
-    if (s == NULL) {
+    if (s == nullptr) {
         respond_health(r, startup_text().text);
     } else if ((is_a_member_full(s) ||
                 applier_has_alarm(s->applier,
@@ -174,12 +174,12 @@ static const char *check_data(const struct service *s)
 {
     return applier_has_alarm(s->applier, ETCDSERVERPB__ALARM_TYPE__CORRUPT)
                ? "alarm activated: CORRUPT"
-               : NULL;
+               : nullptr;
 }
 
 static const char *check_voter(const struct service *s)
 {
-    return service_is_restricted(s) ? "not supported for learner" : NULL;
+    return service_is_restricted(s) ? "not supported for learner" : nullptr;
 }
 
 static const struct check {
@@ -192,7 +192,7 @@ static const struct check {
 } checks[] = {
     {"data_corruption", false, check_data},
     {"serializable_read", true, check_serializable},
-    {"linearizable_read", false, NULL},
+    {"linearizable_read", false, nullptr},
     {"non_learner", false, check_voter},
 };
 
@@ -201,7 +201,7 @@ static const char *wanted_check(const struct http_request *r)
 {
     const char *name = strchr(r->path + 1, '/');
 
-    return name != NULL ? name + 1 : "";
+    return name != nullptr ? name + 1 : "";
 }
 
 static bool is_wanted(struct http_request *r, const struct check *check)
@@ -227,26 +227,26 @@ static void respond_checks(struct http_request *r, const char *quorum)
         if (!is_wanted(r, &checks[i])) {
             continue;
         }
-        why = checks[i].run != NULL ? checks[i].run(r->service) : quorum;
+        why = checks[i].run != nullptr ? checks[i].run(r->service) : quorum;
         if (r->path[1] == 'l') {
             /*
              * /livez never fails, because a member that is catching up is
              * alive.
              */
-            why = NULL;
+            why = nullptr;
         }
         lines = arena_printf(
             rpc_call_arena(r->call), "%s[%c]%s %s%s\n", lines,
-            why == NULL ? '+' : '-', checks[i].name,
-            why == NULL ? "ok" : "failed: ", why == NULL ? "" : why);
-        failed = failed || why != NULL;
+            why == nullptr ? '+' : '-', checks[i].name,
+            why == nullptr ? "ok" : "failed: ", why == nullptr ? "" : why);
+        failed = failed || why != nullptr;
     }
-    if (failed && awaited != NULL) {
+    if (failed && awaited != nullptr) {
         lines = arena_printf(rpc_call_arena(r->call), "%s%s\n", lines, awaited);
     } else if (!failed) {
         lines =
             arena_printf(rpc_call_arena(r->call), "%sok\n",
-                         http_has_parameter(r, "verbose", NULL) ? lines : "");
+                         http_has_parameter(r, "verbose", nullptr) ? lines : "");
     }
     http_respond_text(r, failed ? 503 : 200, lines);
 }
@@ -267,7 +267,7 @@ static void respond_starting(struct http_request *r)
 
 void serve_checks(struct http_request *r)
 {
-    bool is_known = strchr(r->path + 1, '/') == NULL;
+    bool is_known = strchr(r->path + 1, '/') == nullptr;
     bool needs_quorum = false;
 
     for (size_t i = 0; i < ARRAY_LENGTH(checks); i++) {
@@ -276,15 +276,15 @@ void serve_checks(struct http_request *r)
             is_known = true;
         }
         needs_quorum =
-            needs_quorum || (checks[i].run == NULL && is_wanted(r, &checks[i]));
+            needs_quorum || (checks[i].run == nullptr && is_wanted(r, &checks[i]));
     }
     if (!is_known) {
         http_respond_text(r, 404, "404 page not found\n");
-    } else if (r->service == NULL) {
+    } else if (r->service == nullptr) {
         respond_starting(r);
     } else if (needs_quorum) {
         start_quorum_check(r, respond_checks);
     } else {
-        respond_checks(r, NULL);
+        respond_checks(r, nullptr);
     }
 }

@@ -33,7 +33,7 @@ static size_t make_headers(const struct http_request *r,
     headers[2] = (struct rpc_http_header){"Vary", "Origin"};
     headers[3] = (struct rpc_http_header){"Content-Type", type};
     headers[4] = (struct rpc_http_header){"X-Content-Type-Options", "nosniff"};
-    if (r->origin != NULL) {
+    if (r->origin != nullptr) {
         headers[n++] =
             (struct rpc_http_header){"Access-Control-Allow-Origin", r->origin};
     }
@@ -52,7 +52,7 @@ void http_respond(struct http_request *r, int status, const char *type,
     struct rpc_http_header headers[HEADERS_MAX];
     size_t n = make_headers(r, headers, status, type);
 
-    r->cancel = NULL;
+    r->cancel = nullptr;
     rpc_http_respond(r->call, status, headers, n, body, size);
 }
 
@@ -72,8 +72,8 @@ void http_respond_text(struct http_request *r, int status, const char *text)
 static bool decodes_to(struct slice encoded, const char *value)
 {
     char *text = mem_printf("%.*s", (int)encoded.size, encoded.data);
-    char *decoded = evhttp_uridecode(text, 1, NULL);
-    bool is_equal = decoded != NULL && strcmp(decoded, value) == 0;
+    char *decoded = evhttp_uridecode(text, 1, nullptr);
+    bool is_equal = decoded != nullptr && strcmp(decoded, value) == 0;
 
     free(decoded);
     free(text);
@@ -95,7 +95,7 @@ bool http_has_parameter(const struct http_request *r, const char *name,
                               size - value_start};
 
         if (slice_is((struct slice){(const uint8_t *)at, name_size}, name) &&
-            (value == NULL || decodes_to(found, value))) {
+            (value == nullptr || decodes_to(found, value))) {
             return true;
         }
         at += size + (at[size] == '&' ? 1 : 0);

@@ -190,7 +190,7 @@ static const char *http_status_line(enum grpc_code code)
 
 static int http_status(enum grpc_code code)
 {
-    return (int)strtol(http_status_line(code), NULL, 10);
+    return (int)strtol(http_status_line(code), nullptr, 10);
 }
 
 /* Appends the last fields of an error object, and its closing brace. */
@@ -228,7 +228,7 @@ static void respond_with_error(struct http_request *r, int status,
 
     text_add(&body, "{\"error\":");
     json_write_string(&body, text, strlen(text));
-    if (detail != NULL) {
+    if (detail != nullptr) {
         text_add(&body, ",\"detail\":");
         json_write_string(&body, detail, strlen(detail));
     }
@@ -262,12 +262,12 @@ static const char *path_in_api(const char *path)
     if (strncmp(path, "/v3/", 4) == 0) {
         return path + 3;
     }
-    return strncmp(path, "/v3beta/", 8) == 0 ? path + 7 : NULL;
+    return strncmp(path, "/v3beta/", 8) == 0 ? path + 7 : nullptr;
 }
 
 bool json_call_has_path(const char *path)
 {
-    return path_in_api(path) != NULL;
+    return path_in_api(path) != nullptr;
 }
 
 /* Returns the gRPC path of the method of p. */
@@ -279,10 +279,10 @@ static const char *method_of(const struct path *p, struct arena *arena)
 const char *json_call_path_of(const char *method)
 {
     struct arena arena;
-    const char *path = NULL;
+    const char *path = nullptr;
 
     arena_init(&arena);
-    for (size_t i = 0; i < ARRAY_LENGTH(paths) && path == NULL; i++) {
+    for (size_t i = 0; i < ARRAY_LENGTH(paths) && path == nullptr; i++) {
         if (strcmp(method_of(&paths[i], &arena), method) == 0) {
             path = paths[i].path;
         }
@@ -298,7 +298,7 @@ static const struct path *find_path(const char *path)
             return &paths[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 void json_call_open(struct http_request *r)
@@ -307,7 +307,7 @@ void json_call_open(struct http_request *r)
     const struct path *path = find_path(r->path);
     struct json_call *j;
 
-    if (path == NULL) {
+    if (path == nullptr) {
         respond_with_error(r, 404, GRPC_NOT_FOUND, "Not Found");
         return;
     }
@@ -321,13 +321,13 @@ void json_call_open(struct http_request *r)
     buffer_charge_to(&j->text, rpc_call_memory(j->call));
     j->method = protobuf_c_service_descriptor_get_method_by_name(path->service,
                                                                  path->method);
-    ASSERT(j->method != NULL);
+    ASSERT(j->method != nullptr);
     r->json = j;
     if (rpc_http_call(r->call, method_of(path, arena))) {
         return;
     }
     rpc_call_set_outcome(r->call, RPC_OUTCOME_NOT_APPLIED);
-    if (r->service == NULL) {
+    if (r->service == nullptr) {
         rpc_call_set_status(r->call, ST_STARTING);
         respond_with_error(
             r, 503, GRPC_UNAVAILABLE,
@@ -369,7 +369,7 @@ void json_call_data(struct rpc_call *c, const uint8_t *data, size_t size)
 {
     struct json_call *j = json_of(c);
 
-    if (j == NULL) {
+    if (j == nullptr) {
         return; /* other routes ignore the body */
     }
     while (size > 0 && !j->is_finished &&
@@ -406,7 +406,7 @@ void json_call_end(struct rpc_call *c)
 {
     struct json_call *j = json_of(c);
 
-    if (j == NULL) {
+    if (j == nullptr) {
         return;
     }
     if (j->scan.state != JSON_SCAN_START) {
@@ -457,7 +457,7 @@ void json_call_finish(struct rpc_call *c, enum grpc_code code, const char *text)
     j->is_finished = true;
     if (!j->has_started) {
         if (code == GRPC_OK) { /* a stream without messages */
-            http_respond(j->request, 200, "application/json", NULL, 0);
+            http_respond(j->request, 200, "application/json", nullptr, 0);
         } else {
             respond_with_error(j->request, http_status(code), code, text);
         }
@@ -491,10 +491,10 @@ static bool write_more(struct json_call *j)
         }
         return true;
     }
-    if (j->error_text != NULL) {
+    if (j->error_text != nullptr) {
         append_stream_error(&j->text, rpc_call_status(j->call), j->error_code,
                             j->error_text);
-        j->error_text = NULL;
+        j->error_text = nullptr;
         return true;
     }
     return false;

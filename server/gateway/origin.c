@@ -41,7 +41,7 @@ static const char *header(const struct http_request *r, const char *name)
 /* The comparison ignores case, and a '/' at the end of an item. */
 static bool is_listed(const char *list, const char *text, size_t size)
 {
-    while (list != NULL && *list != '\0') {
+    while (list != nullptr && *list != '\0') {
         size_t n = strcspn(list, SEPARATORS);
 
         if (n > 0 && (list[n - 1] == '/' ? n - 1 : n) == size &&
@@ -72,7 +72,7 @@ static bool is_host_allowed(const struct http_request *r)
 {
     const char *hosts = r->config->hosts;
 
-    return hosts == NULL || has(hosts, "*") || rpc_call_tls(r->call) != NULL ||
+    return hosts == nullptr || has(hosts, "*") || rpc_call_tls(r->call) != nullptr ||
            has(hosts, without_port(r, header(r, "host")));
 }
 
@@ -82,7 +82,7 @@ static bool is_host_trusted(const struct http_request *r)
 {
     const char *host = without_port(r, header(r, "host"));
 
-    return rpc_call_tls(r->call) != NULL || has(LOOPBACK_HOSTS, host) ||
+    return rpc_call_tls(r->call) != nullptr || has(LOOPBACK_HOSTS, host) ||
            has(r->config->hosts, host) || url_is_ip_address(host);
 }
 
@@ -94,7 +94,7 @@ static bool is_same_origin(const struct http_request *r, const char *origin)
     if (strncmp(origin, "https://", 8) == 0) {
         return strcasecmp(origin + 8, host) == 0;
     }
-    return rpc_call_tls(r->call) == NULL &&
+    return rpc_call_tls(r->call) == nullptr &&
            strncmp(origin, "http://", 7) == 0 &&
            strcasecmp(origin + 7, host) == 0;
 }
@@ -107,7 +107,7 @@ static bool is_on_loopback(const struct http_request *r, const char *origin,
     const char *host = strstr(origin, "://"), *port = strrchr(origin, ':');
     const char *url_port = strrchr(url, ':');
 
-    return host != NULL && url_port != NULL && has(url_port, port) &&
+    return host != nullptr && url_port != nullptr && has(url_port, port) &&
            has(LOOPBACK_HOSTS, without_port(r, host + 3));
 }
 
@@ -125,7 +125,7 @@ static bool is_member_origin(const struct http_request *r, const char *origin)
              * Skip Unix sockets: the "port" in their names is not a port of the
              * member.
              */
-            if (url_socket_path(url) == NULL &&
+            if (url_socket_path(url) == nullptr &&
                 (has(url, origin) || is_on_loopback(r, origin, url))) {
                 return true;
             }
@@ -139,7 +139,7 @@ static bool is_origin_allowed(const struct http_request *r, const char *origin)
     return strlen(origin) <= ORIGIN_BYTES_MAX &&
            (has(r->config->origins, origin) ||
             (is_same_origin(r, origin) && is_host_trusted(r)) ||
-            (r->service != NULL && is_member_origin(r, origin)));
+            (r->service != nullptr && is_member_origin(r, origin)));
 }
 
 bool origin_admit(struct http_request *r)

@@ -77,7 +77,7 @@ static bool append_addresses(const struct http_request *r, struct buffer *out,
         for (size_t j = 0; j < ms->list[i].n_client_urls; j++) {
             const char *url = ms->list[i].client_urls[j];
 
-            if (url_socket_path(url) != NULL) {
+            if (url_socket_path(url) != nullptr) {
                 /*
                  * Skip a Unix socket, because a browser cannot connect to it.
                  */
@@ -141,8 +141,8 @@ static void respond(struct http_request *r, const struct file *f)
     /* The browser must revalidate its copy, with the ETag. */
     http_add_header(r, "Cache-Control", "no-cache");
     if (rpc_call_metadata(r->call, "if-none-match", &known) &&
-        memmem(known.data, known.size, tag, strlen(tag)) != NULL) {
-        http_respond(r, 304, f->type, NULL, 0);
+        memmem(known.data, known.size, tag, strlen(tag)) != nullptr) {
+        http_respond(r, 304, f->type, nullptr, 0);
     } else {
         http_respond(r, 200, f->type, f->begin, (size_t)(f->end - f->begin));
     }
@@ -154,8 +154,8 @@ static const char *certificate_user(const struct http_request *r)
     const struct auth *auth = applier_auth(r->service->applier);
     const char *name = caller_certificate_user(r->service, r->call);
 
-    return name != NULL && auth_is_enabled(auth) &&
-                   auth_find_user(auth, name) != NULL
+    return name != nullptr && auth_is_enabled(auth) &&
+                   auth_find_user(auth, name) != nullptr
                ? name
                : "";
 }

@@ -117,7 +117,7 @@ void advertise_check(struct advertise *a, struct node *n,
 
     a->since_ms = a->since_ms != 0 ? a->since_ms : node_now_ms(n);
     a->is_done =
-        listed != NULL &&
+        listed != nullptr &&
         (ms->n == 1 ? node_leads_and_has_applied(n)
                     : node_now_ms(n) - a->since_ms >=
                           CATCH_UP_TIMEOUTS * (uint64_t)o->election_ms);

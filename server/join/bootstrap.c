@@ -94,7 +94,7 @@ void bootstrap_encode(const struct member *voters, size_t n,
     for (size_t i = 0; i < n; i++) {
         c.servers[i] = (struct raft_server){voters[i].id, RAFT_VOTER};
     }
-    c.extra = members_encode(voters, n, NULL, &c.extra_size);
+    c.extra = members_encode(voters, n, nullptr, &c.extra_size);
     members_add_identity(&c, identity);
     data = raft_configuration_encode(&c, &size);
     buffer_append(out, data, size);
@@ -129,7 +129,7 @@ void bootstrap_skip_one_revision(struct bootstrap *b)
     ASSERT(b->n == 1);
     add_recovery_lease(b);
     skip.n_min = 1;
-    c.time = (uint32_t)time(NULL);
+    c.time = (uint32_t)time(nullptr);
     c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_SKIP_REVISIONS;
     c.skip_revisions = &skip;
     encode_command(&c, &b->entries[b->n++]);
@@ -137,7 +137,7 @@ void bootstrap_skip_one_revision(struct bootstrap *b)
 
 uint64_t bootstrap_token_hash(const char *token)
 {
-    char *const no_urls[] = {NULL};
+    char *const no_urls[] = {nullptr};
 
     /* The id of a member without URLs depends only on the token. */
     return membership_new_id(no_urls, 0, token, 0);
@@ -210,7 +210,7 @@ size_t bootstrap_find(const struct raft *r,
     for (; n < BOOTSTRAP_ENTRIES_MAX; n++) {
         const struct raft_entry *e = raft_entry_at(r, raft_first_index(r) + n);
 
-        if (e == NULL || e->term != BOOTSTRAP_TERM ||
+        if (e == nullptr || e->term != BOOTSTRAP_TERM ||
             (n == 0 && e->type != RAFT_ENTRY_CONFIG)) {
             break;
         }
@@ -228,7 +228,7 @@ char *bootstrap_set_cluster(const char *member_dir, uint64_t cluster_id)
         statedb_set_cluster(path, cluster_id, why, sizeof(why));
 
     free(path);
-    return st != STATEDB_OK ? mem_strdup(why) : NULL;
+    return st != STATEDB_OK ? mem_strdup(why) : nullptr;
 }
 
 char *bootstrap_create_log(struct raft_store_options options,
@@ -240,5 +240,5 @@ char *bootstrap_create_log(struct raft_store_options options,
     ASSERT(log->n_entries == 0 && log->hard_state.term == 0);
     bootstrap_append(b, log);
     error = replace_write_log(options, log);
-    return error != NULL ? error : replace_commit(options.path);
+    return error != nullptr ? error : replace_commit(options.path);
 }

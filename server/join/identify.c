@@ -81,7 +81,7 @@ static void respond(struct identify *s, struct rpc_call *c, const request *rq)
     rs.applied_index = applier_index(node_applier(s->node));
     rs.flags_hash = members_identity(raft_configuration_now(r)).flags_hash;
     rs.bootstrap_entries = entries;
-    if (trust_check_caller(s->trust, peers_key_of(s->peers, rq->member), NULL,
+    if (trust_check_caller(s->trust, peers_key_of(s->peers, rq->member), nullptr,
                            c) == ST_OK) {
         rs.n_bootstrap_entries = bootstrap_find(r, entries);
     }
@@ -93,7 +93,7 @@ static void respond_without_data(struct identify *s, struct rpc_call *c,
 {
     response rs = PAWL__PEER__V1__IDENTIFY_RESPONSE__INIT;
 
-    ASSERT(s->node == NULL);
+    ASSERT(s->node == nullptr);
     s->n_creates += rq->creates ? 1 : 0;
     rs.flags_hash = s->flags_hash;
     rs.backup_hash = s->backup_hash;
@@ -115,7 +115,7 @@ struct waiting {
 
 static void end_wait(struct waiting *w, enum status st)
 {
-    rpc_call_set_context(w->call, NULL);
+    rpc_call_set_context(w->call, nullptr);
     if (st == ST_OK) {
         respond(rpc_call_service(w->call), w->call, w->request);
     } else {
@@ -152,8 +152,8 @@ static void reject_rejoin(struct identify *s, struct waiting *w, raft_id id)
         "'pawlctl member replace %" PRIx64 " --peer-urls=%s'",
         id, id, w->request->peer_urls[0]);
 
-    peers_log_rejection(s->peers, w->call, NULL, ST_PERMISSION_DENIED, text);
-    rpc_call_set_context(w->call, NULL);
+    peers_log_rejection(s->peers, w->call, nullptr, ST_PERMISSION_DENIED, text);
+    rpc_call_set_context(w->call, nullptr);
     rpc_call_fail_with(w->call, ST_PERMISSION_DENIED, text);
 }
 
@@ -221,7 +221,7 @@ static void serve_with_data(struct identify *s, struct rpc_call *c,
         peers_connect_soon(s->peers);
     }
     if (rq->rejoin && fault != ST_OK) {
-        peers_log_rejection(s->peers, c, NULL, fault, status_text(fault));
+        peers_log_rejection(s->peers, c, nullptr, fault, status_text(fault));
         rpc_call_fail(c, fault);
     } else if (rq->rejoin || rq->linearizable) {
         node_read(s->node, &begin_wait(c, rq)->read);
@@ -234,9 +234,9 @@ static void on_request(struct rpc_call *c, const ProtobufCMessage *m)
 {
     struct identify *s = rpc_call_service(c);
 
-    if (s->initial_member != NULL) {
+    if (s->initial_member != nullptr) {
         respond_without_data(s, c, (const request *)m);
-    } else if (s->node != NULL && applied_members(s)->n > 0) {
+    } else if (s->node != nullptr && applied_members(s)->n > 0) {
         serve_with_data(s, c, (const request *)m);
     } else {
         rpc_call_fail_with(c, ST_NOT_CAUGHT_UP,
@@ -249,9 +249,9 @@ static void on_request_closed(struct rpc_call *c)
     struct identify *s = rpc_call_service(c);
     struct waiting *w = rpc_call_context(c);
 
-    if (w != NULL && w->is_change) {
+    if (w != nullptr && w->is_change) {
         node_cancel_proposal(s->node, &w->change);
-    } else if (w != NULL) {
+    } else if (w != nullptr) {
         node_read_cancel(&w->read);
     }
 }
@@ -284,7 +284,7 @@ static void on_closed(struct rpc_call *c, enum grpc_code code, const char *text,
                       bool maybe_processed)
 {
     struct identify_call *call = rpc_call_context(c);
-    bool has_text = text != NULL && text[0] != '\0';
+    bool has_text = text != nullptr && text[0] != '\0';
 
     /*
      * This does not matter: the next round shows whether the request had an
@@ -311,7 +311,7 @@ static void send_request(const struct identify *s, struct identify_call *call,
     call->channel =
         peers_channel_new(s->loop, s->trust, call->address, election_ms);
     c = rpc_call_start(call->channel, PATH,
-                       &pawl__peer__v1__identify_response__descriptor, NULL, 0,
+                       &pawl__peer__v1__identify_response__descriptor, nullptr, 0,
                        timeout_ms, &events, call);
     rpc_call_send(c, &rq->base);
     rpc_call_half_close(c);
@@ -346,7 +346,7 @@ struct identify_round *identify_ask(const struct identify *s,
 
 void identify_round_free(struct identify_round *r)
 {
-    if (r == NULL) {
+    if (r == nullptr) {
         return;
     }
     for (size_t i = 0; i < r->n; i++) {
@@ -381,20 +381,20 @@ static bool may_list_members(const struct identify *s,
  * lags, or was removed, may have old addresses. */
 static void use_newest_list(struct identify *s)
 {
-    const response *newest = NULL;
+    const response *newest = nullptr;
     struct members list = {};
 
     for (size_t k = 0; k < s->round->n; k++) {
         const response *rs = s->round->calls[k].response;
 
-        if (rs != NULL && rs->has_data &&
+        if (rs != nullptr && rs->has_data &&
             rs->cluster == s->options->cluster_id &&
             may_list_members(s, &s->round->calls[k]) &&
-            (newest == NULL || rs->applied_index > newest->applied_index)) {
+            (newest == nullptr || rs->applied_index > newest->applied_index)) {
             newest = rs;
         }
     }
-    if (newest == NULL) {
+    if (newest == nullptr) {
         return;
     }
     members_put_all(&list, newest->members, newest->n_members);
@@ -446,7 +446,7 @@ static bool is_foreign(const struct identify *s,
 {
     const response *rs = call->response;
     bool is_in_other_cluster =
-        rs != NULL && rs->has_data && rs->cluster != s->options->cluster_id;
+        rs != nullptr && rs->has_data && rs->cluster != s->options->cluster_id;
 
     return is_in_other_cluster && is_unlisted(s, call->server);
 }
@@ -496,14 +496,14 @@ void identify_tick(struct identify *s)
     static const request rq = PAWL__PEER__V1__IDENTIFY_REQUEST__INIT;
     const struct options *o = s->options;
 
-    if (s->round == NULL && is_round_due(s)) {
+    if (s->round == nullptr && is_round_due(s)) {
         s->asked_ms = clock_ms();
         s->check_ms = MIN(s->check_ms + CHECK_STEP_MS, CHECK_MS_MAX);
         s->wants_member_list = false;
         s->round = identify_ask(s, o->initial_members, o->n_initial_members,
                                 o->name, &rq);
     }
-    if (s->round == NULL) {
+    if (s->round == nullptr) {
         return;
     }
     /*
@@ -519,6 +519,6 @@ void identify_tick(struct identify *s)
         }
         find_foreign_server(s);
         identify_round_free(s->round);
-        s->round = NULL;
+        s->round = nullptr;
     }
 }

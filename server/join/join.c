@@ -96,7 +96,7 @@ static bool phase_change_is_valid(enum phase from, enum phase to)
 
 static void set_phase(struct joiner *j, enum phase to)
 {
-    ASSERT(j->round == NULL);
+    ASSERT(j->round == nullptr);
     ASSERT(phase_change_is_valid(j->phase, to));
     j->phase = to;
 }
@@ -107,7 +107,7 @@ static enum join_outcome ask(struct joiner *j, const struct member *servers,
     const struct join_config *c = &j->config;
     Pawl__Peer__V1__IdentifyRequest rq = PAWL__PEER__V1__IDENTIFY_REQUEST__INIT;
 
-    ASSERT(j->round == NULL);
+    ASSERT(j->round == nullptr);
     rq.member = c->self.id;
     rq.peer_urls = c->self.peer_urls;
     rq.n_peer_urls = c->self.n_peer_urls;
@@ -159,7 +159,7 @@ static const Pawl__Command__V1__Member *find_listed(const response *rs,
             return rs->members[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Returns the key that the response lists for that member. It is empty if the
@@ -168,7 +168,7 @@ static struct slice listed_key(const response *rs, raft_id id)
 {
     const Pawl__Command__V1__Member *m = find_listed(rs, id);
 
-    return m != NULL ? slice_of(m->peer_key) : (struct slice){};
+    return m != nullptr ? slice_of(m->peer_key) : (struct slice){};
 }
 
 /*
@@ -183,7 +183,7 @@ static bool has_lost_log(const struct joiner *j, const response *rs, raft_id id)
     struct slice key = listed_key(rs, id);
     bool has_other_key = key.size > 0 && !member_has_key(&j->config.self, key);
 
-    return has_other_key || (m != NULL && m->n_client_urls > 0);
+    return has_other_key || (m != nullptr && m->n_client_urls > 0);
 }
 
 static enum join_outcome become(const struct joiner *j, const response *rs,
@@ -253,7 +253,7 @@ static enum join_outcome wait_for_members(struct joiner *j,
     return report(
         out, JOIN_WAITING, "waiting for the existing cluster members: %s: %s",
         r->calls[0].address,
-        r->calls[0].response != NULL ? "the server has no data for this cluster"
+        r->calls[0].response != nullptr ? "the server has no data for this cluster"
                                      : r->calls[0].error);
 }
 
@@ -273,15 +273,15 @@ static enum join_outcome evaluate_join(struct joiner *j,
                                        const struct identify_round *r,
                                        struct join_result *out)
 {
-    const response *best = NULL;
+    const response *best = nullptr;
 
     for (size_t i = 0; i < r->n; i++) {
         const response *rs = r->calls[i].response;
 
-        if (rs == NULL || !rs->has_data) {
+        if (rs == nullptr || !rs->has_data) {
             continue;
         }
-        if (best != NULL && are_in_conflict(best, rs)) {
+        if (best != nullptr && are_in_conflict(best, rs)) {
             return report(
                 out, JOIN_WAITING,
                 "waiting to join: this server is a member of both cluster "
@@ -289,12 +289,12 @@ static enum join_outcome evaluate_join(struct joiner *j,
                 "; list the members of only one cluster in --initial-cluster",
                 best->cluster, rs->cluster);
         }
-        if (best == NULL || best->member == 0 ||
+        if (best == nullptr || best->member == 0 ||
             listed_key(rs, rs->member).size > 0) {
             best = rs;
         }
     }
-    if (best == NULL) {
+    if (best == nullptr) {
         return wait_for_members(j, r, out);
     }
     if (best->member == 0) {
@@ -343,7 +343,7 @@ static const char *find_obstacle(const struct joiner *j,
 {
     const response *rs = call->response;
 
-    if (rs == NULL) {
+    if (rs == nullptr) {
         return call->error;
     }
     ASSERT(!rs->has_data);
@@ -352,9 +352,9 @@ static const char *find_obstacle(const struct joiner *j,
      * added later. If it has a backup too, only the operator can tell which
      * backup to use.
      */
-    if (members_find(&j->initial_members, call->server->id) == NULL) {
+    if (members_find(&j->initial_members, call->server->id) == nullptr) {
         return rs->backup_hash != 0 ? "it was restored as a separate cluster"
-                                    : NULL;
+                                    : nullptr;
     }
     if (rs->flags_hash != j->flags_hash) {
         return "it has a different --initial-cluster or "
@@ -365,7 +365,7 @@ static const char *find_obstacle(const struct joiner *j,
     }
     return rs->member != call->server->id || rs->key.len != PEER_KEY_BYTES
                ? "a different member is listening at this address"
-               : NULL;
+               : nullptr;
 }
 
 /*
@@ -376,11 +376,11 @@ static const char *find_obstacle(const struct joiner *j,
 static const struct identify_call *
 find_call(const struct joiner *j, const struct identify_round *r, raft_id id)
 {
-    const struct identify_call *found = NULL;
+    const struct identify_call *found = nullptr;
 
     for (size_t i = 0; i < r->n; i++) {
         if (r->calls[i].server->id == id &&
-            (found == NULL || find_obstacle(j, found) != NULL)) {
+            (found == nullptr || find_obstacle(j, found) != nullptr)) {
             found = &r->calls[i];
         }
     }
@@ -395,11 +395,11 @@ static const char *advise_restored(const struct joiner *j,
     if (j->config.restored.revision == 0) {
         return "";
     }
-    if (call->response != NULL) {
+    if (call->response != nullptr) {
         return ". Stop the members, and restore the same backup with the same "
                "--initial-cluster into a new data directory on each of them";
     }
-    if (members_find(&j->initial_members, call->server->id) == NULL) {
+    if (members_find(&j->initial_members, call->server->id) == nullptr) {
         return ". If that machine is gone, remove it from --initial-cluster";
     }
     return ". This member list was saved by the restore. If that machine is "
@@ -414,16 +414,16 @@ static bool have_all_confirmed(const struct joiner *j,
                                struct join_result *out)
 {
     const struct join_config *c = &j->config;
-    const struct identify_call *missing = NULL;
+    const struct identify_call *missing = nullptr;
     size_t n_ready = 1; /* this member counts too, as in the quorum error */
 
     for (size_t i = 0; i < c->n_servers; i++) {
         const struct identify_call *call = find_call(j, r, c->servers[i].id);
 
-        ASSERT((call == NULL) == (c->servers[i].id == c->self.id));
-        if (call != NULL && find_obstacle(j, call) == NULL) {
+        ASSERT((call == nullptr) == (c->servers[i].id == c->self.id));
+        if (call != nullptr && find_obstacle(j, call) == nullptr) {
             n_ready++;
-        } else if (call != NULL && (missing == NULL || call->response)) {
+        } else if (call != nullptr && (missing == nullptr || call->response)) {
             /*
              * A response that rules out a bootstrap is reported before a
              * missing one, because it needs the operator.
@@ -431,7 +431,7 @@ static bool have_all_confirmed(const struct joiner *j,
             missing = call;
         }
     }
-    if (missing != NULL) {
+    if (missing != nullptr) {
         (void)report(out, JOIN_WAITING,
                      "waiting for all members of --initial-cluster: %zu of %zu "
                      "reachable; %s (%s): %s%s",
@@ -439,7 +439,7 @@ static bool have_all_confirmed(const struct joiner *j,
                      missing->address, find_obstacle(j, missing),
                      advise_restored(j, missing));
     }
-    return missing == NULL;
+    return missing == nullptr;
 }
 
 /* Store the keys of the other initial members. Returns true if none of them has
@@ -452,7 +452,7 @@ static bool collect_keys(struct joiner *j, const struct identify_round *r)
         struct member *m = &j->initial_members.list[i];
         const struct identify_call *call = find_call(j, r, m->id);
 
-        if (call != NULL) {
+        if (call != nullptr) {
             are_same &= member_has_key(m, slice_of(call->response->key));
             member_set_key(m, slice_of(call->response->key));
         }
@@ -469,12 +469,12 @@ static const struct member *find_creator(const struct joiner *j,
         const struct member *m = &j->initial_members.list[i];
         const struct identify_call *call = find_call(j, r, m->id);
 
-        if (call != NULL ? call->response->bootstrap_requested
+        if (call != nullptr ? call->response->bootstrap_requested
                          : j->config.identify->bootstrap_requested) {
             return m;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /*
@@ -495,7 +495,7 @@ static enum join_outcome bootstrap(struct joiner *j,
         return JOIN_WAITING;
     }
     creator = find_creator(j, r);
-    if (creator == NULL) {
+    if (creator == nullptr) {
         return report(out, JOIN_WAITING,
                       "waiting for the operator: no member has data. If a "
                       "cluster existed before, put its data directories back, "
@@ -540,7 +540,7 @@ static struct round_summary examine(const struct joiner *j,
     for (size_t i = 0; i < r->n; i++) {
         const response *rs = r->calls[i].response;
 
-        if (rs == NULL || !rs->has_data) {
+        if (rs == nullptr || !rs->has_data) {
             continue;
         }
         s.with_data = &r->calls[i];
@@ -551,7 +551,7 @@ static struct round_summary examine(const struct joiner *j,
         s.has_successor |= rs->member != 0 && rs->member != self->id;
         if (member_has_key(self, listed_key(rs, self->id))) {
             s.has_lost_log |= has_lost_log(j, rs, self->id);
-            s.own = s.own == NULL || rs->n_bootstrap_entries > 0 ? rs : s.own;
+            s.own = s.own == nullptr || rs->n_bootstrap_entries > 0 ? rs : s.own;
         }
     }
     return s;
@@ -564,13 +564,13 @@ static enum join_outcome evaluate_bootstrap(struct joiner *j,
 {
     struct round_summary s = examine(j, r);
 
-    if (s.with_data == NULL) {
+    if (s.with_data == nullptr) {
         return j->config.joins_existing &&
                        !j->config.identify->bootstrap_requested
                    ? wait_for_members(j, r, out)
                    : bootstrap(j, r, round_phase, out);
     }
-    if (s.own != NULL && !s.is_removed && !s.has_lost_log) {
+    if (s.own != nullptr && !s.is_removed && !s.has_lost_log) {
         return become(j, s.own, j->config.self.id, out);
     }
     if (j->config.restored.revision != 0) {
@@ -632,8 +632,8 @@ struct joiner *joiner_new(const struct join_config *config)
 
 void joiner_free(struct joiner *j)
 {
-    if (j != NULL) {
-        j->config.identify->initial_member = NULL;
+    if (j != nullptr) {
+        j->config.identify->initial_member = nullptr;
         identify_round_free(j->round);
         members_release(&j->initial_members);
         free(j);
@@ -658,7 +658,7 @@ static enum join_outcome evaluate_round(struct joiner *j,
             return report(out, JOIN_WAITING, "waiting to rejoin: %s",
                           r->calls[0].error);
         }
-        return r->n > 0 && r->calls[0].response == NULL
+        return r->n > 0 && r->calls[0].response == nullptr
                    ? report(out, JOIN_WAITING, "waiting to rejoin: %s: %s",
                             r->calls[0].address, r->calls[0].error)
                    : JOIN_WAITING;
@@ -691,13 +691,13 @@ enum join_outcome joiner_step(struct joiner *j, struct join_result *out)
     if (j->config.n_servers == 1 && j->config.identify->bootstrap_requested) {
         return create(j, out);
     }
-    if (r == NULL) {
+    if (r == nullptr) {
         return clock_ms() >= j->next_ms ? ask_all(j) : JOIN_WAITING;
     }
     if (r->n_open > 0) {
         return JOIN_WAITING;
     }
-    j->round = NULL;
+    j->round = nullptr;
     j->next_ms = clock_ms() + RETRY_DELAY_MS;
     outcome = evaluate_round(j, r, out);
     identify_round_free(r);

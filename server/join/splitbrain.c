@@ -53,7 +53,7 @@ static bool is_known(const struct splitbrain *s, raft_id id)
 {
     const struct members *ms = applier_member_set(node_applier(s->node));
 
-    return members_find(ms, id) != NULL || members_is_removed(ms, id);
+    return members_find(ms, id) != nullptr || members_is_removed(ms, id);
 }
 
 /* A failed read is retried, because the peer may not send another Hello. */

@@ -120,5 +120,5 @@ const Mvccpb__KeyValue *batch_next_fetched(const struct batch *b, size_t *at,
             return &p->pair;
         }
     }
-    return NULL;
+    return nullptr;
 }

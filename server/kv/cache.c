@@ -147,15 +147,15 @@ uint8_t *value_copy(struct slice bytes)
 
     ASSERT(bytes.size <= VALUE_BYTES_MAX);
     if (bytes.size == 0) {
-        return NULL;
+        return nullptr;
     }
-    block = mem_realloc(NULL, head + bytes.size, 1); /* not zeroed */
+    block = mem_realloc(nullptr, head + bytes.size, 1); /* not zeroed */
     return memcpy(block + head, bytes.data, bytes.size);
 }
 
 void *value_block(uint8_t *value, size_t size)
 {
-    return value != NULL ? value - head_bytes(size) : NULL;
+    return value != nullptr ? value - head_bytes(size) : nullptr;
 }
 
 /* Returns the memory that the value of the record uses, with its header. */
@@ -171,7 +171,7 @@ static struct cached *cached_of(const struct record *r)
 {
     return r->value_size > KV_SMALL_BYTES_MAX
                ? value_block(r->value, r->value_size)
-               : NULL;
+               : nullptr;
 }
 
 /* Appends the value to the list for this state. */
@@ -200,7 +200,7 @@ static void move(struct cache *c, struct cached *v, enum cached_state state)
  */
 static bool must_be_resident(const struct cache *c, const struct record *r)
 {
-    return c->is_resident != NULL && c->is_resident(record_key(r), r->lease);
+    return c->is_resident != nullptr && c->is_resident(record_key(r), r->lease);
 }
 
 void value_attach(struct kv *kv, struct record *r, uint8_t *value, size_t size)
@@ -208,16 +208,16 @@ void value_attach(struct kv *kv, struct record *r, uint8_t *value, size_t size)
     struct cache *c = kv->cache;
     struct cached *v;
 
-    ASSERT(r->value == NULL);
+    ASSERT(r->value == nullptr);
     r->value = value;
     r->value_size = size & VALUE_BYTES_MAX;
     r->is_cold = false;
     v = cached_of(r);
-    if (v != NULL) {
+    if (v != nullptr) {
         v->record = r;
         v->state = RESIDENT;
     }
-    if (v == NULL || must_be_resident(c, r)) {
+    if (v == nullptr || must_be_resident(c, r)) {
         kv->owned_bytes += value_bytes(r);
     } else {
         enter(c, v, r->mod_revision > kv->persisted ? UNSAVED : SAVED);
@@ -228,19 +228,19 @@ void value_detach(struct kv *kv, struct record *r)
 {
     struct cached *v = cached_of(r);
 
-    if (v == NULL || v->state == RESIDENT) {
+    if (v == nullptr || v->state == RESIDENT) {
         ASSERT(kv->owned_bytes >= value_bytes(r));
         kv->owned_bytes -= value_bytes(r);
     } else {
         leave(kv->cache, v);
     }
-    r->value = NULL;
+    r->value = nullptr;
     r->value_size = 0;
 }
 
 void value_set_cold(struct record *r, size_t size)
 {
-    ASSERT(r->value == NULL);
+    ASSERT(r->value == nullptr);
     r->value_size = size & VALUE_BYTES_MAX;
     r->is_cold = true;
 }
@@ -249,7 +249,7 @@ void value_use(const struct kv *kv, const struct record *r)
 {
     struct cached *v = cached_of(r);
 
-    if (v != NULL && v->state != RESIDENT) {
+    if (v != nullptr && v->state != RESIDENT) {
         kv->cache->hits++;
         if (v->state == SAVED) {
             move(kv->cache, v, SAVED);
@@ -267,7 +267,7 @@ static bool evict_one(struct kv *kv)
     struct cached *v = TAILQ_FIRST(&c->lists[SAVED]);
     size_t size;
 
-    if (v == NULL || cache_bytes(c) <= c->bytes_max || kv->state != KV_IDLE) {
+    if (v == nullptr || cache_bytes(c) <= c->bytes_max || kv->state != KV_IDLE) {
         return false;
     }
     if (v->record->is_wanted) {
@@ -290,7 +290,7 @@ static bool save_one(struct kv *kv)
 {
     struct cached *v = TAILQ_FIRST(&kv->cache->lists[UNSAVED]);
 
-    if (v == NULL || v->record->mod_revision > kv->persisted) {
+    if (v == nullptr || v->record->mod_revision > kv->persisted) {
         return false;
     }
     move(kv->cache, v, SAVED);
@@ -314,12 +314,12 @@ static struct record *find_cold(const struct kv *kv, struct slice key)
 {
     struct record *r = record_find(kv, key);
 
-    return r != NULL && r->is_cold ? r : NULL;
+    return r != nullptr && r->is_cold ? r : nullptr;
 }
 
 bool kv_is_cold(const struct kv *kv, struct slice key)
 {
-    return find_cold(kv, key) != NULL;
+    return find_cold(kv, key) != nullptr;
 }
 
 /*
@@ -330,7 +330,7 @@ static void add_absent(const struct record *r, struct batch *b)
 {
     Mvccpb__KeyValue pair;
 
-    ASSERT(r != NULL && r->is_cold);
+    ASSERT(r != nullptr && r->is_cold);
     record_pair(r, &pair);
     batch_add(b, &pair, true, r->sub);
 }
@@ -357,10 +357,10 @@ static void take_fetched(struct kv *kv, struct batch *b)
      */
     (void)cache_shrink(kv, SHRINK_STEPS);
     b->has_fetched = false;
-    while ((pair = batch_next_fetched(b, &at, &sub)) != NULL) {
+    while ((pair = batch_next_fetched(b, &at, &sub)) != nullptr) {
         struct record *r = find_cold(kv, slice_of(pair->key));
         bool is_newest =
-            r != NULL && r->mod_revision == pair->mod_revision && r->sub == sub;
+            r != nullptr && r->mod_revision == pair->mod_revision && r->sub == sub;
 
         if (!is_newest) {
             continue;
@@ -399,7 +399,7 @@ size_t value_fetch_bytes(const struct record *r)
 {
     size_t bytes;
 
-    if (r == NULL || r->value_size <= KV_SMALL_BYTES_MAX) {
+    if (r == nullptr || r->value_size <= KV_SMALL_BYTES_MAX) {
         return 0;
     }
     bytes = (size_t)r->item.key_size + r->value_size;
@@ -435,7 +435,7 @@ void cache_release_wanted(struct kv *kv)
         c->wanted[i]->is_wanted = false;
     }
     c->n_wanted = c->n_ready = c->previous_bytes = 0;
-    while ((v = TAILQ_FIRST(&c->lists[HELD])) != NULL) {
+    while ((v = TAILQ_FIRST(&c->lists[HELD])) != nullptr) {
         move(c, v, SAVED);
     }
 }
@@ -456,7 +456,7 @@ void kv_want_previous(struct kv *kv, struct slice key)
     struct record *r = find_cold(kv, key);
     bool has_space = kv->cache->previous_bytes < PREVIOUS_BYTES_MAX;
 
-    if (r != NULL && !r->is_wanted && has_space) {
+    if (r != nullptr && !r->is_wanted && has_space) {
         kv->cache->previous_bytes += value_fetch_bytes(r);
         cache_want(kv, r);
     }

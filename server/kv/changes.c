@@ -54,7 +54,7 @@ void changes_continue(struct changes *c, int64_t to, size_t spare_bytes)
                                              : LIST_KEY_BYTES;
     c->next.size = c->n = c->n_sorted = c->n_removed = c->n_visited = 0;
     free(c->list);
-    c->list = NULL;
+    c->list = nullptr;
     c->capacity = 0;
     arena_reset(&c->arena);
 }
@@ -66,7 +66,7 @@ void changes_release(struct changes *c)
     buffer_release(&c->next);
     arena_release(&c->arena);
     free(c->list);
-    c->list = NULL;
+    c->list = nullptr;
 }
 
 size_t changes_bytes(const struct changes *c)
@@ -95,7 +95,7 @@ static void merge(struct changes *c, size_t n_sorted)
     if (n_new == 0) {
         return;
     }
-    new = mem_realloc(NULL, n_new, sizeof(new[0]));
+    new = mem_realloc(nullptr, n_new, sizeof(new[0]));
     memcpy(new, c->list + n_sorted, n_new * sizeof(new[0]));
     qsort(new, n_new, sizeof(new[0]), compare);
     for (size_t at = c->n; n_new > 0;) {
@@ -164,7 +164,7 @@ static size_t add_changes(struct changes *c, const struct record *r)
 {
     uint32_t n = record_n_older(r) + 1,
              first = record_first_from(r, c->from, 0);
-    struct slice key = {NULL, 0};
+    struct slice key = {nullptr, 0};
     size_t n_before = c->n;
 
     for (uint32_t i = first; i < n && record_change(r, i).mod_revision <= c->to;
@@ -174,7 +174,7 @@ static size_t add_changes(struct changes *c, const struct record *r)
             c->to = record_change(r, i).mod_revision - 1;
             break;
         }
-        if (key.data == NULL) {
+        if (key.data == nullptr) {
             key.size = r->item.key_size;
             key.data = arena_copy(&c->arena, r->key, key.size);
         }
@@ -188,7 +188,7 @@ static size_t add_changes(struct changes *c, const struct record *r)
 /* Returns true if r is not NULL, and is before the end of the key range. */
 static bool is_within(const struct changes *c, const struct record *r)
 {
-    return r != NULL &&
+    return r != nullptr &&
            (c->open ||
             slice_compare(record_key(r), slice_of_buffer(&c->end)) < 0);
 }
@@ -237,13 +237,13 @@ bool record_find_put(const struct kv *kv, const struct record *r, uint32_t i,
     pair->mod_revision = record_change(r, i).mod_revision;
     by = record_change(r, i + 1);
     p = replaced_find(kv, by.mod_revision, by.sub);
-    if (p != NULL) {
+    if (p != nullptr) {
         pair->create_revision = p->create_revision;
         pair->version = p->version;
         pair->lease = p->lease;
         pair->value = (ProtobufCBinaryData){p->value_size, p->value};
     }
-    return p != NULL;
+    return p != nullptr;
 }
 
 /* Returns the record of key, and sets *i to the number of the change in it.
@@ -254,11 +254,11 @@ static const struct record *find_change(const struct kv *kv, struct slice key,
 {
     const struct record *r = record_find(kv, key);
 
-    *i = r != NULL ? record_first_from(r, mod_revision, sub) : 0;
-    if (r == NULL || *i > record_n_older(r) ||
+    *i = r != nullptr ? record_first_from(r, mod_revision, sub) : 0;
+    if (r == nullptr || *i > record_n_older(r) ||
         record_change(r, *i).mod_revision != mod_revision ||
         record_change(r, *i).sub != sub) {
-        return NULL;
+        return nullptr;
     }
     return r;
 }
@@ -270,7 +270,7 @@ bool kv_find_put(const struct kv *kv, struct slice key, int64_t mod_revision,
     const struct record *r = find_change(kv, key, mod_revision, sub, &i);
 
     /* r is NULL if the change was compacted meanwhile. */
-    return r != NULL && record_find_put(kv, r, i, pair);
+    return r != nullptr && record_find_put(kv, r, i, pair);
 }
 
 bool kv_has_change(const struct kv *kv, struct slice key, int64_t mod_revision,
@@ -278,14 +278,14 @@ bool kv_has_change(const struct kv *kv, struct slice key, int64_t mod_revision,
 {
     uint32_t i;
 
-    return find_change(kv, key, mod_revision, sub, &i) != NULL;
+    return find_change(kv, key, mod_revision, sub, &i) != nullptr;
 }
 
 bool kv_find_previous(const struct kv *kv, struct slice key,
                       int64_t mod_revision, int64_t *previous, uint32_t *sub)
 {
     const struct record *r = record_find(kv, key);
-    uint32_t i = r != NULL ? record_first_from(r, mod_revision, 0) : 0;
+    uint32_t i = r != nullptr ? record_first_from(r, mod_revision, 0) : 0;
     struct revision change;
 
     if (i == 0) {

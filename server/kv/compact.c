@@ -60,9 +60,9 @@ void kv_pin(struct kv *kv, struct kv_pin *pin)
 
 void kv_unpin(struct kv_pin *pin)
 {
-    if (pin->kv != NULL) {
+    if (pin->kv != nullptr) {
         TAILQ_REMOVE(&pin->kv->pins, pin, link);
-        pin->kv = NULL;
+        pin->kv = nullptr;
     }
 }
 
@@ -71,7 +71,7 @@ int64_t kv_removable(const struct kv *kv)
     /* The compacted revision only rises, so the oldest pin has the lowest. */
     const struct kv_pin *oldest = TAILQ_FIRST(&kv->pins);
 
-    return oldest != NULL ? oldest->compacted : kv->compacted;
+    return oldest != nullptr ? oldest->compacted : kv->compacted;
 }
 
 void kv_skip_to(struct kv *kv, int64_t revision)
@@ -92,7 +92,7 @@ static void update_next_trim(struct kv *kv, int64_t revision)
 
 void record_add_history(struct kv *kv, struct record *r)
 {
-    ASSERT(r->history == NULL);
+    ASSERT(r->history == nullptr);
     r->history =
         mem_alloc(1, sizeof(*r->history) + sizeof(r->history->change[0]));
     r->history->capacity = 1;
@@ -153,7 +153,7 @@ static void leave_compactable(struct kv *kv, size_t i)
 
     kv->owned_bytes -= history_bytes(r->history);
     free(r->history);
-    r->history = NULL;
+    r->history = nullptr;
     kv->compactable[i] = kv->compactable[--kv->n_compactable];
 }
 
@@ -173,7 +173,7 @@ static bool trim(struct kv *kv, size_t i, size_t n_max)
                    (struct kv_position){change.mod_revision, change.sub});
     }
     if (is_gone) {
-        ASSERT(!r->item.live && r->value == NULL);
+        ASSERT(!r->item.live && r->value == nullptr);
         kv->deleted_bytes -= record_deleted_bytes(r);
         leave_compactable(kv, i);
         index_remove(kv->index, &r->item);

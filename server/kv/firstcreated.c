@@ -18,14 +18,14 @@ static void search_leaf(struct search *s, const struct index_node *n)
     bool equal;
     unsigned i = index_node_lower_bound(n, s->from, &equal);
     unsigned end =
-        s->to != NULL ? index_node_lower_bound(n, *s->to, &equal) : n->n;
+        s->to != nullptr ? index_node_lower_bound(n, *s->to, &equal) : n->n;
 
     for (; i < end; i++) {
         struct index_item *item = n->item[i];
         int64_t created = item->live ? s->ix->created(item) : INT64_MAX;
 
         if (item->live &&
-            (s->oldest == NULL || created < s->created ||
+            (s->oldest == nullptr || created < s->created ||
              (created == s->created &&
               slice_compare(item_key(item), item_key(s->oldest)) < 0))) {
             s->oldest = item;
@@ -44,7 +44,7 @@ static bool may_have_older(const struct search *s, const struct inner *in,
 {
     int64_t created = in->bounds[i].created;
 
-    return s->oldest == NULL || created < s->created ||
+    return s->oldest == nullptr || created < s->created ||
            (created == s->created &&
             i <= index_node_child(&in->node, item_key(s->oldest)));
 }
@@ -78,7 +78,7 @@ static void search_below(struct search *s, struct index_node *n)
     }
     in = inner_of(n);
     first = index_node_child(n, s->from);
-    last = s->to != NULL ? index_node_child(n, *s->to) : n->n - 1u;
+    last = s->to != nullptr ? index_node_child(n, *s->to) : n->n - 1u;
     while ((i = next_child(s, in, first, last, visited)) <= last) {
         visited |= UINT64_C(1) << i;
         search_below(s, in->child[i]);
@@ -92,8 +92,8 @@ struct index_item *index_oldest(struct index *ix, struct slice from,
     struct search s = {.ix = ix, .from = from, .to = to};
 
     static_assert(SLOTS <= 64, "visited has a bit for each slot");
-    ASSERT(ix->created != NULL);
-    if (to == NULL || slice_compare(from, *to) < 0) {
+    ASSERT(ix->created != nullptr);
+    if (to == nullptr || slice_compare(from, *to) < 0) {
         search_below(&s, ix->root);
     }
     return s.oldest;

@@ -71,7 +71,7 @@ static void node_free(struct index_node *n, void (*free_item)(void *item))
     for (unsigned i = 0; i < n->n; i++) {
         if (!n->leaf) {
             node_free(inner_of(n)->child[i], free_item);
-        } else if (free_item != NULL) {
+        } else if (free_item != nullptr) {
             free_item(n->item[i]);
         }
     }
@@ -80,7 +80,7 @@ static void node_free(struct index_node *n, void (*free_item)(void *item))
 
 void index_free(struct index *ix, void (*free_item)(void *item))
 {
-    if (ix == NULL) {
+    if (ix == nullptr) {
         return;
     }
     node_free(ix->root, free_item);
@@ -181,7 +181,7 @@ struct index_item *index_find(const struct index *ix, struct slice key)
         prefetch_node(n);
     }
     slot = index_node_lower_bound(n, key, &equal);
-    return equal ? n->item[slot] : NULL;
+    return equal ? n->item[slot] : nullptr;
 }
 
 size_t index_count(const struct index *ix)
@@ -235,7 +235,7 @@ static struct index_item *cursor_settle(struct index_cursor *c)
         c->level[c->depth].slot = slot;
         if (slot == n->n) {
             if (c->depth == 0) {
-                return NULL;
+                return nullptr;
             }
             c->depth--;
             c->level[c->depth].slot++;
@@ -294,7 +294,7 @@ struct index_item *index_seek_touched(const struct index *ix, struct slice from,
 struct index_item *index_next(struct index_cursor *c)
 {
     if (c->level[c->depth].slot >= c->level[c->depth].node->n) {
-        return NULL;
+        return nullptr;
     }
     c->level[c->depth].slot++;
     return cursor_settle(c);
@@ -379,7 +379,7 @@ static void slot_open(struct index_node *n, unsigned slot)
 {
     ASSERT(n->n < SLOTS && slot <= n->n);
     slots_move(n, slot + 1, n, slot, n->n - slot);
-    n->item[slot] = NULL; /* the caller sets the item */
+    n->item[slot] = nullptr; /* the caller sets the item */
     n->n++;
 }
 
@@ -441,7 +441,7 @@ static struct index_node *open_slot(struct index_node *n, unsigned *slot,
 
     *at = n;
     if (n->n < SLOTS) {
-        return NULL;
+        return nullptr;
     }
     keep = *slot == SLOTS ? SLOTS - 1 : SLOTS / 2;
     right = node_new(n->leaf);
@@ -461,7 +461,7 @@ int64_t index_node_created(const struct index *ix, const struct index_node *n)
 {
     int64_t oldest = INT64_MAX;
 
-    for (unsigned i = 0; ix->created != NULL && i < n->n; i++) {
+    for (unsigned i = 0; ix->created != nullptr && i < n->n; i++) {
         int64_t created = slot_live(n, i) == 0 ? INT64_MAX
                           : n->leaf            ? ix->created(n->item[i])
                                     : inner_of_const(n)->bounds[i].created;
@@ -495,10 +495,10 @@ static struct index_node *insert_below(const struct index *ix,
     in = inner_of(n);
     slot = index_node_child(n, item_key(item));
     split = insert_below(ix, in->child[slot], item);
-    if (split == NULL) {
+    if (split == nullptr) {
         slot_update_min(in, slot);
         in->live[slot] += item->live;
-        return NULL;
+        return nullptr;
     }
     slot_refresh(in, slot);
     in->bounds[slot].created = index_node_created(ix, in->child[slot]);
@@ -517,7 +517,7 @@ void index_insert(struct index *ix, struct index_item *item)
 {
     struct index_node *right = insert_below(ix, ix->root, item);
 
-    if (right != NULL) {
+    if (right != nullptr) {
         struct index_node *root = node_new(false);
 
         inner_of(root)->child[0] = ix->root;
@@ -656,7 +656,7 @@ void index_set_live(struct index *ix, struct index_item *item, uint32_t live)
 
 void index_touch(struct index *ix, const struct index_item *item, int64_t time)
 {
-    bool has_create_revision = ix->created != NULL && item->live;
+    bool has_create_revision = ix->created != nullptr && item->live;
     const struct bounds new = {time, has_create_revision ? ix->created(item)
                                                          : INT64_MAX};
     struct index_node *n = ix->root;
@@ -699,7 +699,7 @@ static unsigned node_check(const struct index *ix, const struct index_node *n,
             ASSERT(in->child[i]->item[0] == n->item[i]);
             ASSERT(node_live(in->child[i]) == in->live[i]);
             height = h;
-        } else if (n->item[i]->live && ix->created != NULL) {
+        } else if (n->item[i]->live && ix->created != nullptr) {
             ASSERT(ix->created(n->item[i]) >= created_min);
         }
     }

@@ -102,7 +102,7 @@ static inline size_t record_tombstone_bytes(const struct record *r)
 
 static inline uint32_t record_n_older(const struct record *r)
 {
-    return r->history != NULL ? r->history->end - r->history->first : 0;
+    return r->history != nullptr ? r->history->end - r->history->first : 0;
 }
 
 static inline const struct revision *record_older(const struct record *r,
@@ -230,7 +230,7 @@ static inline struct record *record_find_live(const struct kv *kv,
 {
     struct record *r = record_find(kv, key);
 
-    return r != NULL && r->item.live ? r : NULL;
+    return r != nullptr && r->item.live ? r : nullptr;
 }
 
 /* ---- record.c ------------------------------------------------------------ */

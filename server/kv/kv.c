@@ -85,7 +85,7 @@ void kv_take_over(struct kv *kv, struct kv *old)
 
 void kv_free(struct kv *kv)
 {
-    if (kv == NULL) {
+    if (kv == nullptr) {
         return;
     }
     unpin_all(kv);
@@ -145,7 +145,7 @@ static struct key_history *history_reserve(struct key_history *p)
 /* Add the newest change of r to its older ones. */
 static void push_older(struct kv *kv, struct record *r)
 {
-    if (r->history == NULL) {
+    if (r->history == nullptr) {
         record_add_history(kv, r);
     }
     kv->owned_bytes -= history_bytes(r->history);
@@ -199,7 +199,7 @@ static struct record *record_new(struct kv *kv, struct slice key, bool live,
 static void free_later(struct kv *kv, void *value)
 {
     /* No write: the store is being loaded. */
-    if (kv->state == KV_IDLE || value == NULL) {
+    if (kv->state == KV_IDLE || value == nullptr) {
         free(value);
         return;
     }
@@ -221,7 +221,7 @@ static void retire_newest(struct kv *kv, struct record *r,
     if (r->item.live && r->mod_revision > kv->persisted) {
         ASSERT(!r->is_cold);
         replaced_keep(kv, r, by_mod_revision, by_sub);
-        unused = NULL;
+        unused = nullptr;
     }
     value_detach(kv, r);
     free_later(kv, unused);
@@ -235,7 +235,7 @@ static struct record *record_write(struct kv *kv, struct record *r,
     /* Copy first: with ignore_value, the new value points into the old one. */
     uint8_t *value = value_copy(change->value);
 
-    if (r == NULL) {
+    if (r == nullptr) {
         r = record_new(kv, change->key, !change->deleted,
                        change->create_revision);
     } else {
@@ -284,14 +284,14 @@ struct record *kv_load(struct kv *kv, const struct kv_change *change)
 {
     struct record *r = record_find(kv, change->key);
 
-    if (!is_possible(change) || (r == NULL && change->deleted &&
+    if (!is_possible(change) || (r == nullptr && change->deleted &&
                                  change->mod_revision > kv->compacted)) {
-        return NULL;
+        return nullptr;
     }
-    if (r != NULL &&
+    if (r != nullptr &&
         (r->mod_revision > change->mod_revision ||
          (r->mod_revision == change->mod_revision && r->sub >= change->sub))) {
-        return NULL;
+        return nullptr;
     }
     kv->revision = kv->persisted = change->mod_revision;
     return record_write(kv, r, change);
@@ -393,8 +393,8 @@ static void write_change(struct kv *kv, struct record *r,
     ASSERT(kv->state != KV_IDLE && kv->n_subs < UINT32_MAX);
     change->mod_revision = kv->revision + 1;
     change->sub = kv->n_subs++;
-    change->previous_lease = r != NULL ? r->lease : 0;
-    if (r != NULL && r->item.live) {
+    change->previous_lease = r != nullptr ? r->lease : 0;
+    if (r != nullptr && r->item.live) {
         change->replaced = (struct kv_replaced){
             .mod_revision = r->mod_revision,
             .create_revision = r->create_revision,
@@ -471,18 +471,18 @@ enum status kv_put(struct kv *kv, const Etcdserverpb__PutRequest *rq,
         return st;
     }
     r = record_find(kv, change.key);
-    live = r != NULL && r->item.live ? r : NULL;
-    if ((rq->ignore_value || rq->ignore_lease) && live == NULL) {
+    live = r != nullptr && r->item.live ? r : nullptr;
+    if ((rq->ignore_value || rq->ignore_lease) && live == nullptr) {
         return ST_KEY_NOT_FOUND;
     }
-    if (rq->prev_kv && live != NULL && !live->is_cold) {
+    if (rq->prev_kv && live != nullptr && !live->is_cold) {
         rs->prev_kv = copy_pair(live, arena);
     }
     change.value = slice_of(rq->value);
     change.lease = rq->lease;
     change.create_revision = kv->revision + 1;
     change.version = 1;
-    if (live != NULL) {
+    if (live != nullptr) {
         change.create_revision = live->create_revision;
         change.version = live->version + 1;
     }
@@ -519,9 +519,9 @@ static void continue_delete(struct kv *kv)
 
         record_delete(kv, r);
         r = next;
-    } while (r != NULL && !kv_step_is_full(kv));
+    } while (r != nullptr && !kv_step_is_full(kv));
     ASSERT(kv->state != KV_IDLE);
-    kv->state = r != NULL ? KV_DELETING : KV_WRITING;
+    kv->state = r != nullptr ? KV_DELETING : KV_WRITING;
 }
 
 enum status kv_delete_range(struct kv *kv,
@@ -559,7 +559,7 @@ void kv_step(struct kv *kv, size_t work_max)
     kv->n_changes = 0;
     if (kv->changes_capacity > CHANGES_KEPT) {
         free(kv->changes);
-        kv->changes = NULL;
+        kv->changes = nullptr;
         kv->changes_capacity = 0;
     }
     kv->work = 0;
@@ -590,7 +590,7 @@ bool kv_get(const struct kv *kv, struct slice key, struct kv_change *out)
 {
     const struct record *r = record_find_live(kv, key);
 
-    if (r == NULL) {
+    if (r == nullptr) {
         return false;
     }
     describe(r, out);
@@ -603,10 +603,10 @@ bool kv_oldest(const struct kv *kv, struct slice key, struct slice range_end,
     const struct record *r =
         record_of(index_oldest(kv->index, key, &range_end));
 
-    if (r != NULL) {
+    if (r != nullptr) {
         describe(r, out);
     }
-    return r != NULL;
+    return r != nullptr;
 }
 
 bool kv_each(const struct kv *kv,
@@ -617,7 +617,7 @@ bool kv_each(const struct kv *kv,
     struct index_cursor cursor;
 
     for (const struct record *r = interval_first(kv, &all, true, &cursor);
-         r != NULL; r = interval_next(&all, &cursor)) {
+         r != nullptr; r = interval_next(&all, &cursor)) {
         struct kv_change pair;
 
         describe(r, &pair);

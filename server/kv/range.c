@@ -134,7 +134,7 @@ bool range_read(const struct kv *kv, const Etcdserverpb__RangeRequest *rq,
     }
     if (interval.single) { /* most reads are of a single key */
         r = record_find_live(kv, interval.from);
-        result.count = r != NULL;
+        result.count = r != nullptr;
     } else {
         r = interval_first(kv, &interval, true, &cursor);
         /* RNG7 in docs/internals/etcd-behaviour.md. */
@@ -172,7 +172,7 @@ bool range_read(const struct kv *kv, const Etcdserverpb__RangeRequest *rq,
         result.more = true;
     }
     for (size_t i = 0; rq->keys_only && i < result.n_kvs; i++) {
-        result.kvs[i]->value = (ProtobufCBinaryData){0, NULL};
+        result.kvs[i]->value = (ProtobufCBinaryData){0, nullptr};
     }
     *rs = result;
     return true;

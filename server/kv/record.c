@@ -64,7 +64,7 @@ static bool ends_after(const struct interval *i, struct slice key)
  * interval. */
 static struct record *within(const struct interval *i, struct record *r)
 {
-    return r != NULL && ends_after(i, record_key(r)) ? r : NULL;
+    return r != nullptr && ends_after(i, record_key(r)) ? r : nullptr;
 }
 
 struct record *interval_first(const struct kv *kv, const struct interval *i,
@@ -83,7 +83,7 @@ struct record *interval_first_touched(const struct kv *kv,
 
 struct record *interval_next(const struct interval *i, struct index_cursor *c)
 {
-    return i->single ? NULL : within(i, record_of(index_next(c)));
+    return i->single ? nullptr : within(i, record_of(index_next(c)));
 }
 
 size_t interval_count(const struct kv *kv, const struct interval *i)
@@ -91,7 +91,7 @@ size_t interval_count(const struct kv *kv, const struct interval *i)
     size_t below, all;
 
     if (i->single) {
-        return record_find_live(kv, i->from) != NULL;
+        return record_find_live(kv, i->from) != nullptr;
     }
     below = index_rank(kv->index, i->from);
     all = i->open ? index_count(kv->index) : index_rank(kv->index, i->to);

@@ -63,10 +63,10 @@ void replaced_release(struct kv *kv, size_t n_max)
     for (size_t n = 0; kv->releases && n < n_max; n++) {
         struct index_cursor c;
         struct replaced *oldest = (struct replaced *)index_seek(
-            kv->replaced, (struct slice){NULL, 0}, false, &c);
+            kv->replaced, (struct slice){nullptr, 0}, false, &c);
 
         kv->releases =
-            oldest != NULL && oldest->by_mod_revision <= kv->persisted;
+            oldest != nullptr && oldest->by_mod_revision <= kv->persisted;
         if (kv->releases) {
             index_remove(kv->replaced, &oldest->item);
             free_pair(&oldest->item);

@@ -106,7 +106,7 @@ struct scan *scan_new(const struct kv *kv, const struct kv_read *read,
         *st = ST_COMPACTED;
     }
     if (*st != ST_OK) {
-        return NULL;
+        return nullptr;
     }
     s = mem_alloc(1, sizeof(*s));
     s->rq = rq;
@@ -245,7 +245,7 @@ static struct record *count_part(struct scan *s, const struct kv *kv,
 
     part.from = record_key(first);
     r = interval_first_touched(kv, &part, since, &cursor);
-    for (size_t n = 1; r != NULL && *work < work_max; n++) {
+    for (size_t n = 1; r != nullptr && *work < work_max; n++) {
         *work += n % COUNTED_PER_UNIT == 0;
         if (!is_before(r->mod_revision, r->sub, m)) {
             existed += existed_at(r, m);
@@ -253,7 +253,7 @@ static struct record *count_part(struct scan *s, const struct kv *kv,
         }
         r = interval_next(&part, &cursor);
     }
-    if (r != NULL) {
+    if (r != nullptr) {
         part.to = record_key(r);
         part.open = false;
     }
@@ -274,7 +274,7 @@ static size_t walk(struct scan *s, const struct kv *kv, struct batch *b,
 {
     struct interval rest = interval_of(s->rq->key, s->rq->range_end);
     struct index_cursor cursor;
-    struct record *r = NULL;
+    struct record *r = nullptr;
     size_t work = 0;
 
     if (s->next.size > 0) {
@@ -283,16 +283,16 @@ static size_t walk(struct scan *s, const struct kv *kv, struct batch *b,
     if (!has_enough(s)) {
         r = interval_first(kv, &rest, shows_the_present(s, kv), &cursor);
     }
-    while (r != NULL && (s->take > 0 || rest.single) && work < work_max &&
+    while (r != nullptr && (s->take > 0 || rest.single) && work < work_max &&
            batch_count(b) < BATCH_PAIRS_MAX) {
         work += select_record(s, kv, r, b);
-        r = has_enough(s) ? NULL : interval_next(&rest, &cursor);
+        r = has_enough(s) ? nullptr : interval_next(&rest, &cursor);
     }
-    if (r != NULL && s->take == 0 && work < work_max) {
+    if (r != nullptr && s->take == 0 && work < work_max) {
         r = count_part(s, kv, rest, r, &work, work_max);
     }
     ASSERT(s->state == SCAN_WALKING);
-    if (r == NULL) {
+    if (r == nullptr) {
         s->state = SCAN_FINISHING;
     } else {
         s->next.size = 0;
@@ -312,7 +312,7 @@ static void encode(struct scan *s, Mvccpb__KeyValue pair, struct buffer *out)
         return;
     }
     if (s->rq->keys_only) {
-        pair.value = (ProtobufCBinaryData){0, NULL};
+        pair.value = (ProtobufCBinaryData){0, nullptr};
     }
     pack_item(out, s->encoding == KV_AS_PREV_KVS ? FIELD_PREV_KVS : FIELD_KVS,
               &pair.base);
@@ -334,7 +334,7 @@ static void free_copy(struct scan *s, Mvccpb__KeyValue *copy)
  * which shows that the range has more. */
 static void add_to_sorter(struct scan *s, const Mvccpb__KeyValue *pair)
 {
-    Mvccpb__KeyValue *copy = mem_realloc(NULL, size_of_copy(pair), 1);
+    Mvccpb__KeyValue *copy = mem_realloc(nullptr, size_of_copy(pair), 1);
     uint8_t *key = (uint8_t *)(copy + 1), *value = key + pair->key.len;
 
     *copy = *pair;
@@ -386,8 +386,8 @@ static size_t finish(struct scan *s, struct buffer *out, size_t work_max)
         size_t cost = kv_pair_work(s->sorter.items[s->sorter.n_taken]);
         Mvccpb__KeyValue *pair = sorter_next(&s->sorter);
 
-        work += pair != NULL ? cost : SORTER_WORK * cost;
-        if (pair != NULL) {
+        work += pair != nullptr ? cost : SORTER_WORK * cost;
+        if (pair != nullptr) {
             encode(s, *pair, out);
             free_copy(s, pair);
         }

@@ -69,7 +69,7 @@ void *sorter_next(struct sorter *s)
     ASSERT(sorter_count(s) > 0);
     if (s->n_heap > 0) {
         sort_one(s);
-        return NULL;
+        return nullptr;
     }
     return s->items[s->n_taken++];
 }

@@ -65,7 +65,7 @@ static int compare_target(struct txn_execution *x,
                           const Etcdserverpb__Compare *c,
                           const struct record *r)
 {
-    struct slice given = {NULL, 0};
+    struct slice given = {nullptr, 0};
 
 #define GIVEN(name, field)                                                     \
     (c->target_union_case == ETCDSERVERPB__COMPARE__TARGET_UNION_##name        \
@@ -73,15 +73,15 @@ static int compare_target(struct txn_execution *x,
          : 0)
     switch (c->target) {
     case COMPARE(COMPARE_TARGET__VERSION):
-        return order_of(r != NULL ? r->version : 0, GIVEN(VERSION, version));
+        return order_of(r != nullptr ? r->version : 0, GIVEN(VERSION, version));
     case COMPARE(COMPARE_TARGET__CREATE):
-        return order_of(r != NULL ? r->create_revision : 0,
+        return order_of(r != nullptr ? r->create_revision : 0,
                         GIVEN(CREATE_REVISION, create_revision));
     case COMPARE(COMPARE_TARGET__MOD):
-        return order_of(r != NULL ? r->mod_revision : 0,
+        return order_of(r != nullptr ? r->mod_revision : 0,
                         GIVEN(MOD_REVISION, mod_revision));
     case COMPARE(COMPARE_TARGET__LEASE):
-        return order_of(r != NULL ? r->lease : 0, GIVEN(LEASE, lease));
+        return order_of(r != nullptr ? r->lease : 0, GIVEN(LEASE, lease));
     case COMPARE(COMPARE_TARGET__VALUE):
         if (c->target_union_case == ETCDSERVERPB__COMPARE__TARGET_UNION_VALUE) {
             given = slice_of(c->value);
@@ -101,7 +101,7 @@ static bool holds_for(struct txn_execution *x, const Etcdserverpb__Compare *c,
 {
     int order;
 
-    if (r == NULL && c->target == COMPARE(COMPARE_TARGET__VALUE)) {
+    if (r == nullptr && c->target == COMPARE(COMPARE_TARGET__VALUE)) {
         return false; /* an absent key has no value, not even the empty one */
     }
     order = compare_target(x, c, r);
@@ -175,7 +175,7 @@ static bool holds(struct txn_execution *x, const Etcdserverpb__Compare *c)
         return holds_for(x, c, record_find_live(kv, i.from));
     }
     r = interval_first(kv, &i, true, &cursor);
-    if (r == NULL || is_about_existence(c)) {
+    if (r == nullptr || is_about_existence(c)) {
         return holds_for(x, c, r);
     }
     if (changes_since(c) > 0 && holds_for(x, c, r)) {
@@ -183,11 +183,11 @@ static bool holds(struct txn_execution *x, const Etcdserverpb__Compare *c)
         x->n_compared += 1 + interval_count(kv, &i) / SINCE_KEYS;
         counts_each_key = false;
     }
-    while (r != NULL && may_compare(x) && holds_for(x, c, r)) {
+    while (r != nullptr && may_compare(x) && holds_for(x, c, r)) {
         x->n_compared += counts_each_key ? 1 : 0;
         r = interval_next(&i, &cursor);
     }
-    return r == NULL;
+    return r == nullptr;
 }
 
 static bool all_hold(struct txn_execution *x, const txn_request *rq)
@@ -292,7 +292,7 @@ static void add_compared_values(struct value_search *s,
         return;
     }
     for (struct record *r = interval_first(s->kv, &i, true, &cursor);
-         r != NULL && s->status == ST_OK; r = interval_next(&i, &cursor)) {
+         r != nullptr && s->status == ST_OK; r = interval_next(&i, &cursor)) {
         s->n_keys++;
         add_value(s, r);
     }
@@ -338,7 +338,7 @@ size_t txn_want_values(struct kv *kv, const txn_request *rq)
 void txn_want_value_of_put(struct kv *kv, const Etcdserverpb__PutRequest *rq)
 {
     struct record *r =
-        rq->ignore_value ? record_find(kv, slice_of(rq->key)) : NULL;
+        rq->ignore_value ? record_find(kv, slice_of(rq->key)) : nullptr;
 
     if (value_fetch_bytes(r) > 0) {
         cache_want(kv, r);
@@ -349,7 +349,7 @@ static void add_cold_key(const struct txn *t, struct slice key,
                          struct txn_result *out)
 {
     ASSERT(!t->writes); /* an entry has waited for its values */
-    if (out->cold_keys == NULL) {
+    if (out->cold_keys == nullptr) {
         out->cold_keys = arena_alloc(t->arena, BATCH_PAIRS_MAX * sizeof(key));
     }
     if (out->n_cold_keys < BATCH_PAIRS_MAX) {
@@ -423,7 +423,7 @@ static enum status check(struct txn_execution *x, const txn_request *rq,
         if (ops[i]->request_case != OP(TXN)) {
             struct operation *op = arena_alloc(x->txn.arena, sizeof(*op));
 
-            *op = (struct operation){NULL, ops[i], rs->responses[i]};
+            *op = (struct operation){nullptr, ops[i], rs->responses[i]};
             *x->last = op;
             x->last = &op->next;
         }
@@ -558,7 +558,7 @@ static void execute_put(struct txn_execution *x,
 {
     Etcdserverpb__PutResponse *rs = arena_alloc(x->txn.arena, sizeof(*rs));
     Etcdserverpb__PutRequest put = *rq;
-    struct kv_read before = read_now(x, NULL);
+    struct kv_read before = read_now(x, nullptr);
     struct kv_change pair;
     enum status st;
 
@@ -579,7 +579,7 @@ static void execute_put(struct txn_execution *x,
     st = kv_put(x->kv, &put, x->txn.arena, rs);
     ASSERT(st == ST_OK);
     rs->header = header(x);
-    if (rs->prev_kv != NULL) {
+    if (rs->prev_kv != nullptr) {
         x->read_work += kv_pair_work(rs->prev_kv);
     } else if (rq->prev_kv && !put.prev_kv) {
         txn_read_replaced(rq, x->txn.arena, &before);
@@ -601,7 +601,7 @@ static void execute_delete(struct txn_execution *x,
     struct arena *arena = x->txn.arena;
     Etcdserverpb__DeleteRangeResponse *rs = arena_alloc(arena, sizeof(*rs));
     Etcdserverpb__DeleteRangeRequest del = *rq;
-    struct kv_read before = read_now(x, NULL);
+    struct kv_read before = read_now(x, nullptr);
     enum status st;
 
     etcdserverpb__delete_range_response__init(rs);
@@ -631,7 +631,7 @@ void txn_continue(struct txn_result *out)
 {
     struct txn_execution *x = out->rest;
 
-    while (x->left != NULL && !must_pause(x)) {
+    while (x->left != nullptr && !must_pause(x)) {
         const struct operation *op = x->left;
 
         x->left = op->next;
@@ -645,7 +645,7 @@ void txn_continue(struct txn_result *out)
             execute_delete(x, op->request->request_delete_range, op->response);
         }
     }
-    out->rest = x->left != NULL ? x : NULL;
+    out->rest = x->left != nullptr ? x : nullptr;
     out->read_work = x->read_work;
 }
 
@@ -661,7 +661,7 @@ enum status txn_execute(const struct txn *t, const txn_request *rq,
         .last = &x->left,
         .deferred = &out->deferred,
     };
-    ASSERT(!t->writes || (t->kv->state != KV_IDLE && t->check_put != NULL));
+    ASSERT(!t->writes || (t->kv->state != KV_IDLE && t->check_put != nullptr));
     ASSERT(t->writes || t->kv->state == KV_IDLE || rq->n_compare == 0);
     *out = (struct txn_result){};
     st = check_values(t, rq, out);
@@ -694,7 +694,7 @@ size_t txn_cost_of_put(const struct kv *kv, const Etcdserverpb__PutRequest *rq)
 {
     const struct record *r = record_find(kv, slice_of(rq->key));
     size_t bytes = value_fetch_bytes(r);
-    bool copies_small_value = rq->ignore_value && r != NULL && bytes == 0;
+    bool copies_small_value = rq->ignore_value && r != nullptr && bytes == 0;
 
     if (copies_small_value) {
         return r->value_size;

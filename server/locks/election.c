@@ -34,7 +34,7 @@ static void respond_campaign(struct rpc_call *c, const struct waiter_outcome *o)
             lease_exists(applier_leases(service_of(c)->applier), o->lease);
 
         service_fail(
-            c, has_lease ? ST_CANDIDATE_KEY_DELETED : ST_LEASE_NOT_FOUND, NULL);
+            c, has_lease ? ST_CANDIDATE_KEY_DELETED : ST_LEASE_NOT_FOUND, nullptr);
         return;
     }
     if (o->status != ST_OK) {
@@ -94,8 +94,8 @@ static enum status check_leader_key(struct rpc_call *c,
                                     const V3electionpb__LeaderKey *leader,
                                     size_t value_bytes)
 {
-    if (leader == NULL || leader->key.len == 0) {
-        return leader == NULL ? ST_MISSING_LEADER_KEY : ST_EMPTY_KEY;
+    if (leader == nullptr || leader->key.len == 0) {
+        return leader == nullptr ? ST_MISSING_LEADER_KEY : ST_EMPTY_KEY;
     }
     return service_check_size(c, leader->key.len + value_bytes);
 }
@@ -121,7 +121,7 @@ static void reply_proclaim(struct rpc_call *c,
         write_reply_header(c, result);
     } else {
         write_set_failed(c);
-        service_fail(c, ST_ELECTION_NOT_LEADER, NULL);
+        service_fail(c, ST_ELECTION_NOT_LEADER, nullptr);
     }
 }
 
@@ -212,7 +212,7 @@ static void make_response(struct leader_response *rs, const struct service *s,
     mvccpb__key_value__init(&rs->kv);
     service_fill_header(s, &rs->header, kv_revision(applier_kv(s->applier)));
     rs->response.header = &rs->header;
-    rs->response.kv = is_leader(leader) ? &rs->kv : NULL;
+    rs->response.kv = is_leader(leader) ? &rs->kv : nullptr;
     rs->kv.key = bytes_of(leader->key);
     rs->kv.value = bytes_of(leader->value);
     rs->kv.create_revision = leader->create_revision;
@@ -260,7 +260,7 @@ static void serve_leader(struct rpc_call *c, const void *m)
     struct leader_response rs;
 
     if (!is_leader(&leader) && e.is_etcd) {
-        service_fail(c, ST_ELECTION_NO_LEADER, NULL);
+        service_fail(c, ST_ELECTION_NO_LEADER, nullptr);
         return;
     }
     if (leader.is_cold) {
@@ -311,10 +311,10 @@ struct packed_leader {
 
 static void forget_packed_leader(struct election_calls *es)
 {
-    if (es->packed_leader != NULL) {
+    if (es->packed_leader != nullptr) {
         shared_release(es->packed_leader->field);
         free(es->packed_leader);
-        es->packed_leader = NULL;
+        es->packed_leader = nullptr;
     }
 }
 
@@ -323,7 +323,7 @@ static bool is_packed(const struct election_calls *es,
 {
     const struct packed_leader *p = es->packed_leader;
 
-    return p != NULL && p->mod_revision == kv->mod_revision &&
+    return p != nullptr && p->mod_revision == kv->mod_revision &&
            slice_equal((struct slice){p->key, p->key_size}, slice_of(kv->key));
 }
 
@@ -366,11 +366,11 @@ static bool send_to_observer(struct observer *o, struct leader_response *rs)
         pack_leader(es, &rs->kv);
     }
     field = es->packed_leader->field;
-    rs->response.kv = NULL;
+    rs->response.kv = nullptr;
     out = rpc_call_reserve_with_tail(
         o->call, protobuf_c_message_get_packed_size(&rs->response.base),
         shared_bytes(field), field);
-    if (out != NULL) {
+    if (out != nullptr) {
         protobuf_c_message_pack(&rs->response.base, out);
     }
     return true;
@@ -406,7 +406,7 @@ static void observer_fail(struct observer *o, enum status st)
 {
     struct rpc_call *c = o->call;
 
-    rpc_call_set_context(c, NULL);
+    rpc_call_set_context(c, nullptr);
     observer_free(o);
     rpc_call_fail(c, st);
 }
@@ -493,7 +493,7 @@ static void on_observe_closed(struct rpc_call *c)
 {
     struct observer *o = rpc_call_context(c);
 
-    if (o != NULL) {
+    if (o != nullptr) {
         observer_free(o);
     }
 }
@@ -508,7 +508,7 @@ void elections_fail_stale(struct election_calls *es, enum status st)
     struct observer *o, *next;
 
     for (o = LIST_FIRST(&es->observers); elections_need_in_sync(es); o = next) {
-        ASSERT(o != NULL); /* the counter guarantees another such observer */
+        ASSERT(o != nullptr); /* the counter guarantees another such observer */
         next = LIST_NEXT(o, link);
         if (o->requires_leader) {
             observer_fail(o, st);
@@ -539,7 +539,7 @@ void elections_tick(struct election_calls *es)
 
 static const struct method methods[] = {
     METHOD_WITH("/v3electionpb.Election/Campaign",
-                v3electionpb__campaign_request, METHOD_WRITE, NULL, on_campaign,
+                v3electionpb__campaign_request, METHOD_WRITE, nullptr, on_campaign,
                 .on_message = method_dispatch, .on_close = waiter_closed),
     METHOD("/v3electionpb.Election/Proclaim", v3electionpb__proclaim_request,
            METHOD_WRITE, check_proclaim, on_proclaim),

@@ -160,7 +160,7 @@ static void on_break(struct rpc_call *c, const void *m)
     release(c, rq->key, rq->token,
             arena_printf(rpc_call_arena(c),
                          LOCK_VALUE_PREFIX "broken by %s: %s",
-                         user != NULL ? user : rpc_call_peer(c), rq->reason));
+                         user != nullptr ? user : rpc_call_peer(c), rq->reason));
 }
 
 /* ---- Check --------------------------------------------------------------- */
@@ -377,7 +377,7 @@ static const struct method methods[] = {
            check_break, on_break),
     METHOD("/pawl.v1.Lock/Inspect", pawl__v1__inspect_request, METHOD_READ,
            check_inspect, serve_inspect),
-    METHOD("/pawl.v1.Lock/List", pawl__v1__list_request, METHOD_READ, NULL,
+    METHOD("/pawl.v1.Lock/List", pawl__v1__list_request, METHOD_READ, nullptr,
            serve_list),
 };
 

@@ -121,7 +121,7 @@ static struct subscription *in_block(struct index_item *item, int64_t block)
 {
     struct subscription *sub = (struct subscription *)item;
 
-    return sub != NULL && sub->id.block == block ? sub : NULL;
+    return sub != nullptr && sub->id.block == block ? sub : nullptr;
 }
 
 /* Returns the first started stream for this block of lease ids, or NULL. */
@@ -142,10 +142,10 @@ static void set_queue(struct subscription *sub,
     if (sub->queue == queue) {
         return;
     }
-    if (sub->queue != NULL) {
+    if (sub->queue != nullptr) {
         TAILQ_REMOVE(sub->queue, sub, queue_link);
     }
-    if (queue != NULL) {
+    if (queue != nullptr) {
         TAILQ_INSERT_TAIL(queue, sub, queue_link);
     }
     sub->queue = queue;
@@ -171,7 +171,7 @@ static void drop_first_notification(struct subscription *sub)
 {
     struct notification *n = STAILQ_FIRST(&sub->notifications);
 
-    ASSERT(n != NULL);
+    ASSERT(n != nullptr);
     STAILQ_REMOVE_HEAD(&sub->notifications, link);
     rpc_call_uncharge(sub->call, sizeof(*n) + n->reason_size);
     free(n);
@@ -188,11 +188,11 @@ static void release(struct subscription *sub)
     while (!STAILQ_EMPTY(&sub->notifications)) {
         drop_first_notification(sub);
     }
-    set_queue(sub, NULL);
+    set_queue(sub, nullptr);
     LIST_REMOVE(sub, link);
     heartbeat_stop(&sub->heartbeat);
     buffer_release(&sub->next_key);
-    rpc_call_set_context(sub->call, NULL);
+    rpc_call_set_context(sub->call, nullptr);
 }
 
 static void fail(struct subscription *sub, enum status st)
@@ -201,7 +201,7 @@ static void fail(struct subscription *sub, enum status st)
     rpc_call_fail_with(sub->call, st,
                        st == ST_CLIENT_LIMIT_EXCEEDED
                            ? rpc_call_report_over_share(sub->call)
-                           : NULL);
+                           : nullptr);
 }
 
 /*
@@ -258,7 +258,7 @@ static void queue_notification(struct subscription *sub,
     }
     if (!can_wait) {
         set_ready(sub);
-    } else if (sub->queue == NULL) {
+    } else if (sub->queue == nullptr) {
         set_queue(sub, &sub->owner->batching);
     }
     if (e->has_ended) {
@@ -273,7 +273,7 @@ static void on_event(void *context, const struct lock_event *e)
     struct index_cursor cursor;
 
     for (struct subscription *sub = first_in_block(subs, block, &cursor);
-         sub != NULL; sub = in_block(index_next(&cursor), block)) {
+         sub != nullptr; sub = in_block(index_next(&cursor), block)) {
         /* The permission for a deletion is checked now, while its key is known.
          * add_key() checks the permission for a grant. */
         if (sub->failure == ST_OK && (!e->has_ended || may_see(sub, &e->key))) {
@@ -401,8 +401,8 @@ static void send_fields(const struct subscription *sub, struct slice fields)
     service_fill_header(s, &header, kv_revision(applier_kv(s->applier)));
     rs.header = &header;
     out = rpc_call_reserve_with_tail(
-        sub->call, protobuf_c_message_get_packed_size(&rs.base), fields, NULL);
-    if (out != NULL) {
+        sub->call, protobuf_c_message_get_packed_size(&rs.base), fields, nullptr);
+    if (out != nullptr) {
         protobuf_c_message_pack(&rs.base, out);
     }
 }
@@ -417,7 +417,7 @@ static size_t run_slice(struct subscription *sub)
     size_t work = 1, list_work = 0;
 
     ASSERT(is_started(sub));
-    set_queue(sub, NULL);
+    set_queue(sub, nullptr);
     if (sub->failure != ST_OK) {
         fail(sub, sub->failure);
         return work;
@@ -460,18 +460,18 @@ static size_t send_heartbeat(struct heartbeat *h)
 static void evict_oldest_for(const struct subscription *newest)
 {
     int64_t block = newest->id.block;
-    struct subscription *oldest = NULL;
+    struct subscription *oldest = nullptr;
     struct index_cursor cursor;
     size_t n = 0;
 
     for (struct subscription *sub =
              first_in_block(newest->owner, block, &cursor);
-         sub != NULL; sub = in_block(index_next(&cursor), block)) {
+         sub != nullptr; sub = in_block(index_next(&cursor), block)) {
         if (sub->user != newest->user) {
             continue;
         }
         n++;
-        if (oldest == NULL || sub->id.number < oldest->id.number) {
+        if (oldest == nullptr || sub->id.number < oldest->id.number) {
             oldest = sub;
         }
     }
@@ -496,7 +496,7 @@ static void start(struct node_read *r, enum status st)
         fail(sub, st);
         return;
     }
-    sub->user = user != NULL ? auth_user_id(service_auth(sub->call), user) : 0;
+    sub->user = user != nullptr ? auth_user_id(service_auth(sub->call), user) : 0;
     evict_oldest_for(sub);
     sub->item = (struct index_item){(const uint8_t *)&sub->id, sizeof(sub->id),
                                     .live = true};
@@ -543,14 +543,14 @@ static void on_subscribe(struct rpc_call *c, const void *m)
 
 static void on_close(struct rpc_call *c)
 {
-    if (rpc_call_context(c) != NULL) {
+    if (rpc_call_context(c) != nullptr) {
         release(rpc_call_context(c));
     }
 }
 
 static const struct method methods[] = {
     METHOD_WITH("/pawl.v1.Lock/Subscribe", pawl__v1__subscribe_request,
-                METHOD_VOTER, NULL, on_subscribe, .server_streams = true,
+                METHOD_VOTER, nullptr, on_subscribe, .server_streams = true,
                 .on_message = method_dispatch, .on_close = on_close),
 };
 
@@ -578,7 +578,7 @@ void subscriptions_free(struct subscriptions *subs)
     subscriptions_fail_all(subs, ST_STOPPED);
     applier_listen_to_locks(subs->service->applier, (struct lock_listener){});
     ASSERT(index_count(subs->started) == 0);
-    index_free(subs->started, NULL);
+    index_free(subs->started, nullptr);
     free(subs);
 }
 

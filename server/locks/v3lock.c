@@ -45,7 +45,7 @@ static void on_unlock(struct rpc_call *c, const void *m)
         ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
 
     if (rq->key.len == 0) {
-        service_fail(c, ST_EMPTY_KEY, NULL);
+        service_fail(c, ST_EMPTY_KEY, nullptr);
         return;
     }
     delete.key = rq->key;
@@ -55,7 +55,7 @@ static void on_unlock(struct rpc_call *c, const void *m)
 
 static const struct method methods[] = {
     METHOD_WITH("/v3lockpb.Lock/Lock", v3lockpb__lock_request, METHOD_WRITE,
-                NULL, on_lock, .on_message = method_dispatch,
+                nullptr, on_lock, .on_message = method_dispatch,
                 .on_close = waiter_closed),
     METHOD("/v3lockpb.Lock/Unlock", v3lockpb__unlock_request, METHOD_WRITE,
            service_check_request_size, on_unlock),

@@ -226,7 +226,7 @@ static struct lock_queue *get_queue(struct waiters *ws, struct slice name)
     unsigned hash = hash_of(ws, name);
     struct lock_queue *q = find_queue(ws, name, hash);
 
-    if (q == NULL) {
+    if (q == nullptr) {
         q = mem_alloc(1, sizeof(*q));
         q->name = memcpy(mem_alloc(name.size, 1), name.data, name.size);
         q->name_size = name.size;
@@ -264,11 +264,11 @@ void waiters_observe(struct waiters *ws, struct slice name,
 
 void waiters_unobserve(struct lock_observer *o)
 {
-    if (o->queue != NULL) {
+    if (o->queue != nullptr) {
         o->queue->n_others -= !o->is_waiter;
         TAILQ_REMOVE(&o->queue->observers, o, link);
         free_if_unused(o->waiters, o->queue);
-        o->queue = NULL;
+        o->queue = nullptr;
     }
 }
 
@@ -332,17 +332,17 @@ static void set_state(struct waiter *w, enum waiter_state state)
     ASSERT(state != PROPOSED);
     if (state == WAITING) {
         ASSERT(w->state == PROPOSED);
-        ASSERT(w->changes.queue == NULL && !w->is_querying);
+        ASSERT(w->changes.queue == nullptr && !w->is_querying);
         waiters_observe(w->owner, w->options.name, &w->changes);
     } else if (state == CONFIRMING) {
         ASSERT(w->state == WAITING || w->state == CONFIRMING);
     } else {
         dequeue(w);
     }
-    ASSERT((w->changes.queue != NULL) == (state != LEAVING));
-    ASSERT((w->call == NULL) == (state == LEAVING));
+    ASSERT((w->changes.queue != nullptr) == (state != LEAVING));
+    ASSERT((w->call == nullptr) == (state == LEAVING));
     w->state = state;
-    if (w->call != NULL) {
+    if (w->call != nullptr) {
         /* check_waiter() marks the call as blocked again if it still waits. */
         rpc_call_set_blocked(w->call, false);
     }
@@ -352,9 +352,9 @@ static void set_state(struct waiter *w, enum waiter_state state)
 static void waiter_free(struct waiter *w)
 {
     /* The call has ended, with or without a response. */
-    ASSERT(w->call == NULL);
+    ASSERT(w->call == nullptr);
     dequeue(w);
-    admission_end(&w->admission, NULL);
+    admission_end(&w->admission, nullptr);
     LIST_REMOVE(w, all);
     arena_release(&w->arena);
     budget_subtract(w->memory, w->bytes);
@@ -406,9 +406,9 @@ static void respond(struct waiter *w, const struct waiter_outcome *o)
 {
     struct rpc_call *c = w->call;
 
-    ASSERT(c != NULL);
-    w->call = NULL;
-    rpc_call_set_context(c, NULL);
+    ASSERT(c != nullptr);
+    w->call = nullptr;
+    rpc_call_set_context(c, nullptr);
     w->options.respond(c, o);
 }
 
@@ -447,7 +447,7 @@ static void grant(struct waiter *w, const struct lock_state *ls)
 
 static void fail(struct waiter *w, enum status st, const char *text)
 {
-    if (w->call == NULL) {
+    if (w->call == nullptr) {
         return;
     }
     if (st == ST_LOCK_LOST) {
@@ -469,7 +469,7 @@ static void release_applied(struct node_proposal *p, enum status st,
     ASSERT(w->state == LEAVING);
     if (st == ST_CORRUPT) {
         w->is_deferred = true;
-    } else if (result == NULL && st == ST_TIMEOUT) {
+    } else if (result == nullptr && st == ST_TIMEOUT) {
         /*
          * The proposal was lost, or a snapshot was installed. The removal is
          * retried, because otherwise a key without a waiter would become the
@@ -553,7 +553,7 @@ static void query_lease(struct waiter *w)
     struct node *node = w->owner->service->node;
 
     ASSERT(w->state == CONFIRMING);
-    ASSERT(w->call != NULL && !w->is_querying);
+    ASSERT(w->call != nullptr && !w->is_querying);
     w->query_sent_ms = node_boot_ms(node);
     w->is_querying = true;
     w->query = (struct node_lease_query){
@@ -575,7 +575,7 @@ static void check_waiter(struct waiter *w, const struct lock_state *ls)
     ASSERT(w->state == WAITING || w->state == CONFIRMING);
     if (!kv_get(the_kv(w->owner), w->key, &pair) ||
         pair.create_revision != w->token) {
-        fail(w, ST_LOCK_LOST, NULL);
+        fail(w, ST_LOCK_LOST, nullptr);
         waiter_free(w);
         return;
     }
@@ -625,7 +625,7 @@ static struct lock_observer *next_to_check(const struct lock_queue *q)
 {
     struct lock_observer *o = TAILQ_FIRST(&q->observers);
 
-    return o != NULL && o->n_changes != q->n_changes ? o : NULL;
+    return o != nullptr && o->n_changes != q->n_changes ? o : nullptr;
 }
 
 /* Checks the observers of q, and returns the units of work. It may free q. */
@@ -637,16 +637,16 @@ static size_t check_queue(struct waiters *ws, struct lock_queue *q)
 
     lock_inspect(the_locks(ws), (struct slice){q->name, q->name_size}, &state);
     ws->checking = q;
-    while (work < QUEUE_SLICE_WORK && (o = next_to_check(q)) != NULL) {
+    while (work < QUEUE_SLICE_WORK && (o = next_to_check(q)) != nullptr) {
         o->n_changes = q->n_changes;
         TAILQ_REMOVE(&q->observers, o, link);
         TAILQ_INSERT_TAIL(&q->observers, o, link);
         work += o->check(o, &state);
     }
-    ws->checking = NULL;
+    ws->checking = nullptr;
     TAILQ_REMOVE(&ws->changed, q, changed_link);
     q->changed = false;
-    if (next_to_check(q) != NULL) {
+    if (next_to_check(q) != nullptr) {
         schedule_check(ws, q);
     }
     free_if_unused(ws, q);
@@ -721,11 +721,11 @@ static size_t on_key_changed(struct waiters *ws, const struct kv_change *c)
         struct lock_queue *q =
             c->key.data[i] == '/'
                 ? find_queue(ws, (struct slice){c->key.data, i}, hash)
-                : NULL;
+                : nullptr;
 
         hash = hash_next(hash, c->key.data[i]);
-        work += q != NULL ? 1 + i / WORK_UNIT_BYTES : 0;
-        if (q != NULL && is_relevant(q, c)) {
+        work += q != nullptr ? 1 + i / WORK_UNIT_BYTES : 0;
+        if (q != nullptr && is_relevant(q, c)) {
             check_after_iteration(ws, q);
         }
     }
@@ -738,7 +738,7 @@ static void on_changes(void *context, const struct kv_change *changes, size_t n)
     struct tasks *tasks = node_tasks(ws->service->node);
     size_t work = 0, i = 0;
 
-    if (ws->queues == NULL) {
+    if (ws->queues == nullptr) {
         return;
     }
     while (i < n && work < SEARCH_BUDGETS_MAX * tasks->work_budget) {
@@ -759,10 +759,10 @@ static void acquire_applied(struct node_proposal *p, enum status st,
     ASSERT(w->state == PROPOSED);
     admission_end(&w->admission, result);
     if (st != ST_OK) {
-        if (w->call != NULL) {
+        if (w->call != nullptr) {
             write_set_outcome(w->call, st, result);
         }
-        fail(w, st, result != NULL ? result->text : NULL);
+        fail(w, st, result != nullptr ? result->text : nullptr);
         waiter_free(w);
         return;
     }
@@ -778,11 +778,11 @@ static void acquire_applied(struct node_proposal *p, enum status st,
          * No key needs to be removed: if a try_only request has found an
          * existing key, another call with the same lease created it.
          */
-        if (w->call != NULL) {
+        if (w->call != nullptr) {
             respond_held(w);
         }
         waiter_free(w);
-    } else if (w->call == NULL) {
+    } else if (w->call == nullptr) {
         leave(w);
     } else if (!may_wait && waiters_are_paused(w->owner->service)) {
         respond_held(w);
@@ -799,7 +799,7 @@ void waiters_ping_idle(struct waiters *ws)
 
     LIST_FOREACH(w, &ws->all, all)
     {
-        if (w->call != NULL) {
+        if (w->call != nullptr) {
             rpc_call_ping_idle(w->call);
         }
     }
@@ -815,7 +815,7 @@ void waiters_tick(struct waiters *ws)
         ws->has_withheld = false;
         check_all(ws);
     }
-    for (w = LIST_FIRST(&ws->all); w != NULL; w = next) {
+    for (w = LIST_FIRST(&ws->all); w != nullptr; w = next) {
         next = LIST_NEXT(w, all);
         if (w->state == CONFIRMING && !w->is_querying) {
             query_lease(w);
@@ -836,10 +836,10 @@ void waiters_fail_all(struct waiters *ws)
 {
     struct waiter *w, *next;
 
-    for (w = LIST_FIRST(&ws->all); w != NULL; w = next) {
+    for (w = LIST_FIRST(&ws->all); w != nullptr; w = next) {
         next = LIST_NEXT(w, all);
         if (w->state == WAITING || w->state == CONFIRMING) {
-            fail(w, ST_TIMEOUT, NULL);
+            fail(w, ST_TIMEOUT, nullptr);
             leave(w);
         }
     }
@@ -874,7 +874,7 @@ static struct waiter *waiter_new(struct waiters *ws, struct rpc_call *c,
 static uint64_t oldest_key_ms(const struct waiters *ws)
 {
     int64_t since_s = locks_waiting_since_s(the_locks(ws));
-    int64_t waited_s = since_s > 0 ? time(NULL) - since_s - 1 : 0;
+    int64_t waited_s = since_s > 0 ? time(nullptr) - since_s - 1 : 0;
 
     return waited_s > 0 ? (uint64_t)waited_s * 1000 : 0;
 }
@@ -966,7 +966,7 @@ void waiter_start_as_etcd(struct waiters *ws, struct rpc_call *c,
         st = service_check_size(c, o.name.size + o.value.size);
     }
     if (st != ST_OK) {
-        service_fail(c, st, NULL);
+        service_fail(c, st, nullptr);
         return;
     }
     o.after_all_keys = true;
@@ -977,11 +977,11 @@ void waiter_closed(struct rpc_call *c)
 {
     struct waiter *w = rpc_call_context(c);
 
-    if (w == NULL) {
+    if (w == nullptr) {
         return;
     }
     ASSERT(w->call == c);
-    w->call = NULL;
+    w->call = nullptr;
     if (w->state == WAITING || w->state == CONFIRMING) {
         leave(w);
     } /* in other states, the result of the proposal decides */
@@ -1003,17 +1003,17 @@ void waiters_free(struct waiters *ws)
 {
     struct waiter *w;
 
-    while ((w = LIST_FIRST(&ws->all)) != NULL) {
+    while ((w = LIST_FIRST(&ws->all)) != nullptr) {
         bool has_proposal =
             w->state == PROPOSED || (w->state == LEAVING && !w->is_deferred);
 
         if (has_proposal) {
             node_cancel_proposal(ws->service->node, &w->proposal);
         }
-        fail(w, ST_STOPPED, NULL);
+        fail(w, ST_STOPPED, nullptr);
         waiter_free(w);
     }
-    ASSERT(ws->queues == NULL); /* the last waiter of a queue frees it */
+    ASSERT(ws->queues == nullptr); /* the last waiter of a queue frees it */
     node_unlisten(ws->service->node, on_changes, ws);
     free(ws);
 }

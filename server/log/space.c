@@ -274,7 +274,7 @@ static void detect_quota(struct space *s)
 
 bool space_release_reserve(struct space *s, const char *operation)
 {
-    if (s == NULL || s->bytes == 0) {
+    if (s == nullptr || s->bytes == 0) {
         return false;
     }
     pthread_mutex_lock(&s->mutex);
@@ -294,7 +294,7 @@ bool space_release_reserve(struct space *s, const char *operation)
 
 void space_check(struct space *s)
 {
-    if (s != NULL) {
+    if (s != nullptr) {
         pthread_mutex_lock(&s->mutex);
         update(s);
         pthread_mutex_unlock(&s->mutex);
@@ -305,7 +305,7 @@ void space_measure(struct space *s)
 {
     uint64_t free_bytes, all_bytes;
 
-    if (s != NULL && pthread_mutex_trylock(&s->mutex) == 0) {
+    if (s != nullptr && pthread_mutex_trylock(&s->mutex) == 0) {
         (void)measure(s, &free_bytes, &all_bytes);
         pthread_mutex_unlock(&s->mutex);
     }
@@ -314,7 +314,7 @@ void space_measure(struct space *s)
 void space_expect(struct space *s, uint64_t delete_bytes,
                   uint64_t unwritten_bytes)
 {
-    if (s != NULL && s->bytes > 0) {
+    if (s != nullptr && s->bytes > 0) {
         atomic_store(&s->delete_bytes, delete_bytes);
         atomic_store(&s->unwritten_bytes, unwritten_bytes);
         (void)check_available(s); /* space_is_low() has the result */
@@ -323,27 +323,27 @@ void space_expect(struct space *s, uint64_t delete_bytes,
 
 bool space_is_low(const struct space *s)
 {
-    return s != NULL && atomic_load(&s->low);
+    return s != nullptr && atomic_load(&s->low);
 }
 
 bool space_lacks_inodes(const struct space *s)
 {
-    return s != NULL && atomic_load(&s->lacks_inodes);
+    return s != nullptr && atomic_load(&s->lacks_inodes);
 }
 
 uint64_t space_free_bytes(const struct space *s)
 {
-    return s != NULL ? atomic_load(&s->free_bytes) : 0;
+    return s != nullptr ? atomic_load(&s->free_bytes) : 0;
 }
 
 uint64_t space_total_bytes(const struct space *s)
 {
-    return s != NULL ? s->total_bytes : 0;
+    return s != nullptr ? s->total_bytes : 0;
 }
 
 uint64_t space_wal_bytes(const struct space *s)
 {
-    return s != NULL && s->bytes < USUAL_BYTES ? s->bytes / 4 : 0;
+    return s != nullptr && s->bytes < USUAL_BYTES ? s->bytes / 4 : 0;
 }
 
 /* ---- creating and freeing ------------------------------------------------ */
@@ -401,14 +401,14 @@ struct space *space_new(const char *member_dir, uint64_t reserve_bytes)
     s->path = mem_printf("%s/reserve", member_dir);
     s->bytes = reserve_bytes;
     s->fd = -1;
-    pthread_mutex_init(&s->mutex, NULL);
+    pthread_mutex_init(&s->mutex, nullptr);
     begin(s);
     return s;
 }
 
 void space_free(struct space *s)
 {
-    if (s == NULL) {
+    if (s == nullptr) {
         return;
     }
     if (s->fd >= 0) {

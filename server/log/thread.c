@@ -79,7 +79,7 @@ struct log_job {
 static void check(struct logthread *t, enum raft_store_status st,
                   const char *what)
 {
-    if (st == RAFT_STORE_CORRUPT && t->on_corruption != NULL) {
+    if (st == RAFT_STORE_CORRUPT && t->on_corruption != nullptr) {
         t->on_corruption(t->corruption_context);
     }
     if (st != RAFT_STORE_OK) {
@@ -137,13 +137,13 @@ static void compact_before_restore(struct logthread *t,
  */
 static void save_metadata(struct logthread *t, size_t n)
 {
-    const struct raft_hard_state *hs = NULL;
+    const struct raft_hard_state *hs = nullptr;
     int error;
 
     for (size_t i = 0; i < n; i++) {
-        hs = t->batches[i].hard_state != NULL ? t->batches[i].hard_state : hs;
+        hs = t->batches[i].hard_state != nullptr ? t->batches[i].hard_state : hs;
     }
-    if (t->member_dir == NULL || hs == NULL ||
+    if (t->member_dir == nullptr || hs == nullptr ||
         (hs->term == t->metadata.term &&
          hs->voted_for == t->metadata.voted_for)) {
         return;
@@ -262,7 +262,7 @@ static void run(void *context, const struct job_list *jobs)
         }
         t->taken_batch = lj->batch;
         ARRAY_PUSH(t->batches, n, t->batches_capacity, lj->write);
-        if (lj->write.restore != NULL) {
+        if (lj->write.restore != nullptr) {
             compact_before_restore(t, lj->write.restore);
         }
         bytes += bytes_of_entries(&lj->write);
@@ -441,7 +441,7 @@ void logthread_append(struct logthread *t, const struct raft_ready *rd)
     struct log_job *lj = new_job(t);
 
     ASSERT(rd->batch > t->given_batch); /* batches are synced in order */
-    ASSERT(rd->n_entries == 0 || rd->entries != NULL);
+    ASSERT(rd->n_entries == 0 || rd->entries != nullptr);
     t->given_batch = rd->batch;
     lj->batch = rd->batch;
     lj->hard_state = rd->hard_state;
@@ -449,7 +449,7 @@ void logthread_append(struct logthread *t, const struct raft_ready *rd)
         .truncate_from = rd->truncate_from,
         .entries = rd->entries,
         .n_entries = rd->n_entries,
-        .hard_state = rd->hard_state_changed ? &lj->hard_state : NULL,
+        .hard_state = rd->hard_state_changed ? &lj->hard_state : nullptr,
         .restore = rd->restore,
     };
     worker_submit(t->worker, &lj->job);
@@ -478,7 +478,7 @@ void logthread_scrub(struct logthread *t)
 
 void logthread_free(struct logthread *t)
 {
-    if (t == NULL) {
+    if (t == nullptr) {
         return;
     }
     worker_free(t->worker);

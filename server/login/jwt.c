@@ -43,7 +43,7 @@ static const struct method methods[] = {
     {"ES256", ECDSA, EVP_sha256, EVP_PKEY_EC, 32},
     {"ES384", ECDSA, EVP_sha384, EVP_PKEY_EC, 48},
     {"ES512", ECDSA, EVP_sha512, EVP_PKEY_EC, 66},
-    {"EdDSA", EDDSA, NULL, EVP_PKEY_ED25519, 0},
+    {"EdDSA", EDDSA, nullptr, EVP_PKEY_ED25519, 0},
 };
 
 struct jwt_key {
@@ -79,11 +79,11 @@ static struct slice decode_base64(struct slice text, struct arena *arena)
     size_t n = 0;
 
     for (size_t i = 0; i < text.size; i++) {
-        if (strchr("+/=\r\n", text.data[i]) != NULL) {
+        if (strchr("+/=\r\n", text.data[i]) != nullptr) {
             return (struct slice){}; /* RFC 7515 §2 allows none of these */
         }
     }
-    bytes = base64_decode(bytes, &n, text) ? bytes : NULL;
+    bytes = base64_decode(bytes, &n, text) ? bytes : nullptr;
     return (struct slice){bytes, n};
 }
 
@@ -95,13 +95,13 @@ static struct slice decode_base64(struct slice text, struct arena *arena)
 static EVP_PKEY *read_pem(struct slice pem, bool is_private)
 {
     BIO *in = BIO_new_mem_buf(pem.data, (int)pem.size);
-    EVP_PKEY *key = NULL;
+    EVP_PKEY *key = nullptr;
 
-    if (in != NULL &&
+    if (in != nullptr &&
         pem_count(pem, is_private ? PEM_PRIVATE_KEY : PEM_PUBLIC_KEY) == 1) {
         key = is_private
-                  ? PEM_read_bio_PrivateKey(in, NULL, NULL, NO_PASSPHRASE)
-                  : PEM_read_bio_PUBKEY(in, NULL, NULL, NO_PASSPHRASE);
+                  ? PEM_read_bio_PrivateKey(in, nullptr, nullptr, NO_PASSPHRASE)
+                  : PEM_read_bio_PUBKEY(in, nullptr, nullptr, NO_PASSPHRASE);
     }
     BIO_free(in);
     return key;
@@ -113,8 +113,8 @@ static EVP_PKEY *read_public_key(struct slice pem)
 {
     BIO *in = BIO_new_mem_buf(pem.data, (int)pem.size);
     X509 *certificate =
-        in != NULL ? PEM_read_bio_X509(in, NULL, NULL, NO_PASSPHRASE) : NULL;
-    EVP_PKEY *key = certificate != NULL ? X509_get_pubkey(certificate)
+        in != nullptr ? PEM_read_bio_X509(in, nullptr, nullptr, NO_PASSPHRASE) : nullptr;
+    EVP_PKEY *key = certificate != nullptr ? X509_get_pubkey(certificate)
                                         : read_pem(pem, false);
 
     X509_free(certificate);
@@ -139,30 +139,30 @@ static const char *read_keys(struct jwt_key *k, struct slice private_key,
 
     if (k->method->family == HMAC_SHA) {
         k->key = private_key.size == 0
-                     ? NULL
-                     : EVP_PKEY_new_raw_private_key(EVP_PKEY_HMAC, NULL,
+                     ? nullptr
+                     : EVP_PKEY_new_raw_private_key(EVP_PKEY_HMAC, nullptr,
                                                     private_key.data,
                                                     private_key.size);
-        return k->key != NULL ? NULL : "priv-key is missing or empty";
+        return k->key != nullptr ? nullptr : "priv-key is missing or empty";
     }
     if (private_key.size == 0 && public_key.size == 0) {
         return "priv-key and pub-key are missing";
     }
     if (private_key.size > 0) {
         k->key = read_pem(private_key, true);
-        if (k->key == NULL || !fits(k->method, k->key)) {
+        if (k->key == nullptr || !fits(k->method, k->key)) {
             return "priv-key is not one unencrypted PEM private key for this "
                    "sign-method";
         }
     }
     if (public_key.size > 0) {
         public = read_public_key(public_key);
-        if (public == NULL || !fits(k->method, public)) {
+        if (public == nullptr || !fits(k->method, public)) {
             EVP_PKEY_free(public);
             return "pub-key is not one PEM public key or certificate for this "
                    "sign-method";
         }
-        if (k->key == NULL) {
+        if (k->key == nullptr) {
             k->key = public;
             k->can_sign = false;
         } else {
@@ -170,7 +170,7 @@ static const char *read_keys(struct jwt_key *k, struct slice private_key,
             EVP_PKEY_free(public);
         }
     }
-    return match ? NULL : "pub-key does not match priv-key";
+    return match ? nullptr : "pub-key does not match priv-key";
 }
 
 static void make_head(struct jwt_key *k)
@@ -197,11 +197,11 @@ struct jwt_key *jwt_key_new(const char *method, struct slice private_key,
         }
     }
     k->can_sign = true;
-    *error = k->method == NULL ? "sign-method is missing or unknown"
+    *error = k->method == nullptr ? "sign-method is missing or unknown"
                                : read_keys(k, private_key, public_key);
-    if (*error != NULL) {
+    if (*error != nullptr) {
         jwt_key_free(k);
-        return NULL;
+        return nullptr;
     }
     make_head(k);
     return k;
@@ -209,7 +209,7 @@ struct jwt_key *jwt_key_new(const char *method, struct slice private_key,
 
 void jwt_key_free(struct jwt_key *k)
 {
-    if (k != NULL) {
+    if (k != nullptr) {
         EVP_PKEY_free(k->key);
         free(k->head);
         free(k);
@@ -221,13 +221,13 @@ void jwt_key_free(struct jwt_key *k)
 static EVP_MD_CTX *begin(const struct jwt_key *k, bool sign)
 {
     const struct method *m = k->method;
-    const EVP_MD *digest = m->digest != NULL ? m->digest() : NULL;
+    const EVP_MD *digest = m->digest != nullptr ? m->digest() : nullptr;
     EVP_MD_CTX *c = EVP_MD_CTX_new();
     EVP_PKEY_CTX *settings;
     bool ok =
-        c != NULL &&
-        (sign ? EVP_DigestSignInit(c, &settings, digest, NULL, k->key)
-              : EVP_DigestVerifyInit(c, &settings, digest, NULL, k->key)) == 1;
+        c != nullptr &&
+        (sign ? EVP_DigestSignInit(c, &settings, digest, nullptr, k->key)
+              : EVP_DigestVerifyInit(c, &settings, digest, nullptr, k->key)) == 1;
 
     if (ok && m->family == RSA_PSS) {
         ok =
@@ -238,7 +238,7 @@ static EVP_MD_CTX *begin(const struct jwt_key *k, bool sign)
     }
     if (!ok) {
         EVP_MD_CTX_free(c);
-        return NULL;
+        return nullptr;
     }
     return c;
 }
@@ -251,9 +251,9 @@ static size_t ecdsa_from_der(const struct method *m, uint8_t *signature,
                              size_t size)
 {
     const uint8_t *der = signature;
-    ECDSA_SIG *s = d2i_ECDSA_SIG(NULL, &der, (long)size);
+    ECDSA_SIG *s = d2i_ECDSA_SIG(nullptr, &der, (long)size);
     int n = (int)m->number_bytes;
-    bool ok = s != NULL &&
+    bool ok = s != nullptr &&
               BN_bn2binpad(ECDSA_SIG_get0_r(s), signature, n) == n &&
               BN_bn2binpad(ECDSA_SIG_get0_s(s), signature + n, n) == n;
 
@@ -268,9 +268,9 @@ static size_t ecdsa_to_der(const struct method *m, struct slice signature,
     ECDSA_SIG *s = ECDSA_SIG_new();
     int size = 0;
 
-    if (s != NULL && signature.size == 2 * m->number_bytes &&
-        ECDSA_SIG_set0(s, BN_bin2bn(signature.data, n, NULL),
-                       BN_bin2bn(signature.data + n, n, NULL)) == 1) {
+    if (s != nullptr && signature.size == 2 * m->number_bytes &&
+        ECDSA_SIG_set0(s, BN_bin2bn(signature.data, n, nullptr),
+                       BN_bin2bn(signature.data + n, n, nullptr)) == 1) {
         size = i2d_ECDSA_SIG(s, &der);
     }
     ECDSA_SIG_free(s);
@@ -287,7 +287,7 @@ static size_t sign(const struct jwt_key *k, const uint8_t *data, size_t size,
     EVP_MD_CTX *c = begin(k, true);
     size_t n = SIGNATURE_BYTES_MAX;
 
-    if (c == NULL || EVP_DigestSign(c, signature, &n, data, size) != 1) {
+    if (c == nullptr || EVP_DigestSign(c, signature, &n, data, size) != 1) {
         n = 0;
     }
     EVP_MD_CTX_free(c);
@@ -314,7 +314,7 @@ static bool verify(const struct jwt_key *k, struct slice text,
         signature.data = other;
     }
     c = begin(k, false);
-    ok = c != NULL && signature.size > 0 &&
+    ok = c != nullptr && signature.size > 0 &&
          EVP_DigestVerify(c, signature.data, signature.size, text.data,
                           text.size) == 1;
     EVP_MD_CTX_free(c);
@@ -339,7 +339,7 @@ char *jwt_encode(const struct jwt_key *k, const struct jwt_claims *claims)
     size_t n;
 
     if (!k->can_sign) {
-        return NULL;
+        return nullptr;
     }
     json = json_object_new_object();
     json_object_object_add(json, "username",
@@ -381,8 +381,8 @@ static struct json_object *parse(struct slice text, struct arena *arena)
     struct slice json = decode_base64(text, arena);
     struct json_failure failure;
 
-    if (json.data == NULL || has_zero_byte(json)) {
-        return NULL;
+    if (json.data == nullptr || has_zero_byte(json)) {
+        return nullptr;
     }
     json.size++; /* the final zero byte tells json-c that the text has ended */
     return json_parse_strictly(json, JSON_TOKENER_DEFAULT_DEPTH, 0, &failure);
@@ -452,18 +452,18 @@ bool jwt_decode(const struct jwt_key *k, struct slice token,
                 struct arena *arena, struct jwt_claims *claims)
 {
     const uint8_t *dot =
-        token.size > 0 ? memchr(token.data, '.', token.size) : NULL;
+        token.size > 0 ? memchr(token.data, '.', token.size) : nullptr;
     const uint8_t *last =
-        dot != NULL ? memrchr(token.data, '.', token.size) : NULL;
+        dot != nullptr ? memrchr(token.data, '.', token.size) : nullptr;
     struct slice signature;
 
-    if (dot == NULL || last == dot) {
+    if (dot == nullptr || last == dot) {
         return false;
     }
     signature = decode_base64(
         (struct slice){last + 1, token.size - (size_t)(last + 1 - token.data)},
         arena);
-    return signature.data != NULL &&
+    return signature.data != nullptr &&
            verify(k, (struct slice){token.data, (size_t)(last - token.data)},
                   signature) &&
            read_claims(k,

@@ -67,7 +67,7 @@ static void run(void *context, const struct job_list *jobs)
     STAILQ_FOREACH(j, jobs, link)
     {
         struct password_task *t = (struct password_task *)j;
-        const char *hash = NULL;
+        const char *hash = nullptr;
 
         /*
          * Only bcrypt is run: other methods may need unbounded time and memory.
@@ -77,7 +77,7 @@ static void run(void *context, const struct job_list *jobs)
             hash = crypt_r(t->password, t->setting, &p->scratch);
         }
         /* Any other result means that crypt_r() has failed. */
-        if (hash != NULL && hash[0] == '$') {
+        if (hash != nullptr && hash[0] == '$') {
             memcpy(t->hash, hash, strlen(hash) + 1);
         }
     }
@@ -91,7 +91,7 @@ static void make_setting(const struct passwords *p, char *setting)
         crypt_gensalt_rn("$2b$", p->cost, (const char *)salt, sizeof(salt),
                          setting, CRYPT_OUTPUT_SIZE);
 
-    ASSERT(generated != NULL);
+    ASSERT(generated != nullptr);
 }
 
 struct passwords *passwords_new(struct event_base *base, unsigned cost)
@@ -139,7 +139,7 @@ static void enqueue(struct passwords *p, struct password_task *t)
     struct password_task *other;
 
     TAILQ_INSERT_TAIL(&p->queue, t, link);
-    if (t->address == NULL) {
+    if (t->address == nullptr) {
         return;
     }
     TAILQ_FOREACH(other, &p->logins, login_link)
@@ -158,7 +158,7 @@ static void dequeue(struct passwords *p, struct password_task *t)
     struct password_task *other;
 
     TAILQ_REMOVE(&p->queue, t, link);
-    if (t->address == NULL) {
+    if (t->address == nullptr) {
         return;
     }
     TAILQ_REMOVE(&p->logins, t, login_link);
@@ -194,11 +194,11 @@ static struct password_task *fewest_related(const struct passwords *p)
  * logins (n_related). In a tie, returns the newest login. */
 static struct password_task *most_related(const struct passwords *p)
 {
-    struct password_task *worst = NULL, *t;
+    struct password_task *worst = nullptr, *t;
 
     TAILQ_FOREACH(t, &p->logins, login_link)
     {
-        if (worst == NULL || t->n_related >= worst->n_related) {
+        if (worst == nullptr || t->n_related >= worst->n_related) {
             worst = t;
         }
     }
@@ -209,7 +209,7 @@ static struct password_task *most_related(const struct passwords *p)
 
 static void run_next(struct passwords *p)
 {
-    if (p->running == NULL && !TAILQ_EMPTY(&p->queue)) {
+    if (p->running == nullptr && !TAILQ_EMPTY(&p->queue)) {
         p->running = fewest_related(p);
         dequeue(p, p->running);
         worker_submit(p->worker, &p->running->job);
@@ -221,7 +221,7 @@ static void task_done(struct job *j)
     struct password_task *t = (struct password_task *)j;
     struct passwords *p = t->passwords;
 
-    p->running = NULL;
+    p->running = nullptr;
     run_next(p);
     if (!atomic_load(&t->is_cancelled)) {
         t->done(t->context, t->hash);
@@ -231,7 +231,7 @@ static void task_done(struct job *j)
 
 void passwords_free(struct passwords *p)
 {
-    if (p != NULL) {
+    if (p != nullptr) {
         ASSERT(TAILQ_EMPTY(&p->queue));
         worker_free(p->worker);
         free(p);
@@ -244,7 +244,7 @@ static char *address_of(const char *client)
 
     return mem_printf(
         "%.*s",
-        (int)(colon != NULL ? (size_t)(colon - client) : strlen(client)),
+        (int)(colon != nullptr ? (size_t)(colon - client) : strlen(client)),
         client);
 }
 
@@ -259,7 +259,7 @@ static bool reject_one(struct passwords *p, const struct password_task *t)
 
     dequeue(p, rejected);
     if (!is_new) {
-        rejected->done(rejected->context, NULL);
+        rejected->done(rejected->context, nullptr);
     }
     task_free(rejected);
     return is_new;
@@ -273,22 +273,22 @@ passwords_hash(struct passwords *p, const struct password_login *login,
     char setting[CRYPT_OUTPUT_SIZE];
     struct password_task *t = mem_alloc(1, sizeof(*t));
 
-    if (old == NULL) {
+    if (old == nullptr) {
         make_setting(p, setting);
     }
     t->job.done = task_done;
     t->passwords = p;
-    if (login != NULL) {
+    if (login != nullptr) {
         t->address = address_of(login->client);
         t->user = mem_strdup(login->user);
     }
     t->password = mem_strdup(password);
-    t->setting = mem_strdup(old != NULL ? old : setting);
+    t->setting = mem_strdup(old != nullptr ? old : setting);
     t->done = done;
     t->context = context;
     enqueue(p, t);
     if (p->n_logins > WAITING_MAX && reject_one(p, t)) {
-        return NULL;
+        return nullptr;
     }
     run_next(p);
     return t;
@@ -311,5 +311,5 @@ char *password_decode_hash(const char *text, struct arena *arena)
 
     return size % 4 == 0 && base64_decode(hash, &size, slice_of_text(text))
                ? (char *)hash
-               : NULL;
+               : nullptr;
 }

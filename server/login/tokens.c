@@ -66,14 +66,14 @@ struct jwt_options {
 /* Split "NAME=VALUE,..." into o, in place. Returns false if it is malformed. */
 static bool split_options(char *text, struct jwt_options *o)
 {
-    char *rest = NULL;
+    char *rest = nullptr;
 
-    for (char *part = strtok_r(text, ",", &rest); part != NULL;
-         part = strtok_r(NULL, ",", &rest)) {
+    for (char *part = strtok_r(text, ",", &rest); part != nullptr;
+         part = strtok_r(nullptr, ",", &rest)) {
         char *value = strchr(part, '=');
         char **to;
 
-        if (value == NULL || strchr(value + 1, '=') != NULL) {
+        if (value == nullptr || strchr(value + 1, '=') != nullptr) {
             return false;
         }
         *value++ = '\0';
@@ -81,8 +81,8 @@ static bool split_options(char *text, struct jwt_options *o)
              : strcmp(part, "pub-key") == 0   ? &o->pub_key
              : strcmp(part, "priv-key") == 0  ? &o->priv_key
              : strcmp(part, "ttl") == 0       ? &o->ttl
-                                              : NULL;
-        if (to == NULL || *to != NULL) {
+                                              : nullptr;
+        if (to == nullptr || *to != nullptr) {
             return false;
         }
         *to = value;
@@ -95,7 +95,7 @@ static int read_key(const char *path, char *bytes, size_t capacity,
                     struct slice *key)
 {
     size_t size = 0;
-    int error = path != NULL ? files_read(path, bytes, capacity, &size) : 0;
+    int error = path != nullptr ? files_read(path, bytes, capacity, &size) : 0;
 
     *key = (struct slice){(const uint8_t *)bytes, size};
     return size == capacity ? EFBIG : error;
@@ -117,7 +117,7 @@ static bool read_jwt_options(struct tokens *t, char *text, char *error,
                  "ttl=TIME");
         return false;
     }
-    if (o.ttl != NULL &&
+    if (o.ttl != nullptr &&
         (!duration_parse(o.ttl, HOUR_MS, &ttl_ms) || ttl_ms < 1000)) {
         snprintf(error, error_size,
                  "ttl: expected a duration of at least 1s, such as 10m");
@@ -133,13 +133,13 @@ static bool read_jwt_options(struct tokens *t, char *text, char *error,
                  strerror(code));
         return false;
     }
-    t->key = jwt_key_new(o.sign_method != NULL ? o.sign_method : "",
+    t->key = jwt_key_new(o.sign_method != nullptr ? o.sign_method : "",
                          private_key, public_key, &why);
     explicit_bzero(private_bytes, sizeof(private_bytes));
-    if (t->key == NULL) {
+    if (t->key == nullptr) {
         snprintf(error, error_size, "%s", why);
     }
-    return t->key != NULL;
+    return t->key != nullptr;
 }
 
 struct tokens *tokens_new(const char *option, uint64_t ttl_s,
@@ -164,7 +164,7 @@ struct tokens *tokens_new(const char *option, uint64_t ttl_s,
     t->table = mem_alloc(SETS * WAYS, sizeof(t->table[0]));
     if (!ok) {
         tokens_free(t);
-        return NULL;
+        return nullptr;
     }
     return t;
 }
@@ -187,7 +187,7 @@ static void forget_all(struct tokens *t)
 
 void tokens_free(struct tokens *t)
 {
-    if (t == NULL) {
+    if (t == nullptr) {
         return;
     }
     forget_all(t);
@@ -205,12 +205,12 @@ static struct known *find(const struct tokens *t, struct slice token)
 
     for (int i = 0; i < WAYS; i++) {
         if (set[i].hash == hash && set[i].size == token.size &&
-            set[i].text != NULL &&
+            set[i].text != nullptr &&
             CRYPTO_memcmp(set[i].text, token.data, token.size) == 0) {
             return &set[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static void keep(struct tokens *t, struct slice token,
@@ -260,7 +260,7 @@ uint64_t *tokens_take_used(struct tokens *t, size_t *n)
     uint64_t *used = t->used;
 
     *n = t->n_used;
-    t->used = NULL;
+    t->used = nullptr;
     t->n_used = 0;
     return used;
 }
@@ -308,7 +308,7 @@ static void update_key(struct tokens *t, const struct auth *a)
     buffer_append(&b, &t->cluster_id, sizeof(t->cluster_id));
     t->key =
         jwt_key_new("HS256", slice_of_buffer(&b), (struct slice){}, &error);
-    ASSERT(t->key != NULL);
+    ASSERT(t->key != nullptr);
     buffer_release(&b);
 }
 
@@ -349,7 +349,7 @@ static bool may_have_missed_expiry(const struct tokens *t,
                                    struct tokens_time now)
 {
     uint64_t ttl_ms = t->ttl_s * 1000;
-    bool is_in_use_here = k != NULL && now.ms - k->used_ms < ttl_ms;
+    bool is_in_use_here = k != nullptr && now.ms - k->used_ms < ttl_ms;
 
     return !is_in_use_here && now.unconfirmed_ms >= ttl_ms;
 }
@@ -363,7 +363,7 @@ static bool is_current(const struct auth *a, const struct jwt_claims *claims)
 {
     const struct auth_user *u = auth_find_user(a, claims->user);
 
-    return u != NULL ? claims->revision >= u->valid_from
+    return u != nullptr ? claims->revision >= u->valid_from
                      : claims->revision > auth_revision(a);
 }
 
@@ -374,9 +374,9 @@ static enum status identify(struct tokens *t, const struct auth *a,
 {
     struct known *k = find(t, token);
 
-    if (k != NULL) {
+    if (k != nullptr) {
         *claims = k->claims;
-    } else if (t->key == NULL || !jwt_decode(t->key, token, scratch, claims)) {
+    } else if (t->key == nullptr || !jwt_decode(t->key, token, scratch, claims)) {
         return ST_INVALID_AUTH_TOKEN;
     }
     if (is_outside_lifetime(t, a, claims, now) || !is_current(a, claims)) {
@@ -388,7 +388,7 @@ static enum status identify(struct tokens *t, const struct auth *a,
         }
         tokens_record_use(t, claims->index);
     }
-    if (k != NULL) {
+    if (k != nullptr) {
         k->used_ms = now.ms;
     } else {
         keep(t, token, claims, now.ms);

@@ -37,11 +37,11 @@ static const struct tls_validity *most_urgent(const struct tls_certificates *c,
 {
     int64_t retired_before =
         MIN(MAX(c->loaded, now_s - RETIRED_AFTER_S), c->usable_until);
-    const struct tls_validity *most = NULL;
+    const struct tls_validity *most = nullptr;
 
     for (size_t i = 0; i < c->n; i++) {
         if (c->list[i].expires >= retired_before &&
-            (most == NULL || expiry_is_more_urgent(c->list[i], *most, now_s))) {
+            (most == nullptr || expiry_is_more_urgent(c->list[i], *most, now_s))) {
             most = &c->list[i];
         }
     }
@@ -57,10 +57,10 @@ void expiry_each_file(const struct tls *tls, int64_t now_s,
     const char *file;
 
     for (size_t i = 0;
-         tls != NULL && (c = tls_next_file(tls, &i, &file)) != NULL;) {
+         tls != nullptr && (c = tls_next_file(tls, &i, &file)) != nullptr;) {
         const struct tls_validity *most = most_urgent(c, now_s);
 
-        if (most != NULL) {
+        if (most != nullptr) {
             each(context, file, *most);
         }
     }

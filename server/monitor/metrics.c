@@ -134,7 +134,7 @@ static void print_server(struct buffer *out, const struct service *s)
     gauge(out, "pawl_cluster_id_mismatch",
           "Whether a member of a different cluster keeps trying to connect (1 "
           "or 0).",
-          s->parts->foreign_peer != NULL && s->parts->foreign_peer[0] != '\0');
+          s->parts->foreign_peer != nullptr && s->parts->foreign_peer[0] != '\0');
     counter(out, "etcd_server_leader_changes_seen_total",
             "Total number of leader changes seen by this member.",
             stats.leader_changes);
@@ -316,7 +316,7 @@ static void print_store(struct buffer *out, const struct service *s)
     gauge(out, "pawl_disk_stalled",
           "Whether a disk operation is stalled, or the data files were deleted "
           "or moved (1 or 0).",
-          node_disk_fault(s->node) != NULL);
+          node_disk_fault(s->node) != nullptr);
 }
 
 struct served {
@@ -328,9 +328,9 @@ static void add_served(void *context, const struct rpc_method *m,
 {
     struct served *served = context;
 
-    if (strstr(m->path, ".KV/Range") != NULL) {
+    if (strstr(m->path, ".KV/Range") != nullptr) {
         served->ranges += stats->ended[GRPC_OK];
-    } else if (strstr(m->path, ".KV/Txn") != NULL) {
+    } else if (strstr(m->path, ".KV/Txn") != nullptr) {
         served->txns += stats->ended[GRPC_OK];
     }
 }
@@ -401,7 +401,7 @@ static void print_audit(struct buffer *out, const struct service *s)
 {
     struct audit_stats stats;
 
-    if (s->config.audit != NULL) {
+    if (s->config.audit != nullptr) {
         stats = audit_stats(s->config.audit);
         counter(out, "pawl_audit_requests_total",
                 "Total number of requests written to the audit log.",
@@ -417,7 +417,7 @@ static void print_backups(struct buffer *out, const struct service *s)
 {
     struct snapshots_stats stats = {};
 
-    if (s->parts->snapshots != NULL) {
+    if (s->parts->snapshots != nullptr) {
         snapshots_get_stats(s->parts->snapshots, &stats);
     }
     gauge(out, "pawl_last_backup_timestamp_seconds",
@@ -705,10 +705,10 @@ static size_t count_open_files(void)
     DIR *dir = opendir("/proc/self/fd");
     size_t n = 0;
 
-    while (dir != NULL && readdir(dir) != NULL) {
+    while (dir != nullptr && readdir(dir) != nullptr) {
         n++;
     }
-    if (dir != NULL) {
+    if (dir != nullptr) {
         closedir(dir);
     }
     /* Do not count ".", ".." and the descriptor of dir itself. */
@@ -722,7 +722,7 @@ static void print_process(struct buffer *out, int64_t start_time)
     struct rusage used;
     struct rlimit files;
 
-    if (file != NULL) {
+    if (file != nullptr) {
         if (fscanf(file, "%lu %lu", &total, &resident) != 2) {
             resident = 0;
         }
@@ -810,8 +810,8 @@ static void print_certificates(struct buffer *out, const struct tls *clients,
     gauge(out, "pawl_tls_reload_failed",
           "Whether the certificate, key, CA or revocation files of either port "
           "cannot be loaded (1 or 0).",
-          tls_reload_error(clients) != NULL ||
-              tls_reload_error(members) != NULL);
+          tls_reload_error(clients) != nullptr ||
+              tls_reload_error(members) != nullptr);
 }
 
 void metrics_print(struct buffer *out, const struct metrics_sources *from)
@@ -821,7 +821,7 @@ void metrics_print(struct buffer *out, const struct metrics_sources *from)
     print_server(out, s);
     print_delays(out, s, from->health);
     print_lag(out, s, from->stats);
-    if (s->parts->logthread != NULL) {
+    if (s->parts->logthread != nullptr) {
         print_syncs(out, s);
     }
     print_store(out, s);
@@ -832,7 +832,7 @@ void metrics_print(struct buffer *out, const struct metrics_sources *from)
     print_backups(out, s);
     print_scrub(out, s);
     print_network(out, s);
-    if (s->parts->peers != NULL) {
+    if (s->parts->peers != nullptr) {
         print_certificates(out, from->client_tls, peers_tls(s->parts->peers));
         print_peers(out, s);
     }

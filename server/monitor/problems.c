@@ -73,7 +73,7 @@ static const char *name_of(const struct health_check *c, raft_id id)
     const struct member *m =
         members_find(applier_member_set(c->service->applier), id);
 
-    return m != NULL && m->name != NULL && m->name[0] != '\0'
+    return m != nullptr && m->name != nullptr && m->name[0] != '\0'
                ? m->name
                : TEXT("%" PRIx64, id);
 }
@@ -82,7 +82,7 @@ static const char *name_of(const struct health_check *c, raft_id id)
 static const char *join(const struct health_check *c, const char *list,
                         const char *item)
 {
-    return list != NULL ? TEXT("%s, %s", list, item) : item;
+    return list != nullptr ? TEXT("%s, %s", list, item) : item;
 }
 
 /* Returns a string such as "5 hours". */
@@ -111,7 +111,7 @@ static const char *missing_quorum(const struct health_check *c)
 {
     struct quorum *q = c->service->parts->quorum;
 
-    return q != NULL ? quorum_problem(q) : NULL;
+    return q != nullptr ? quorum_problem(q) : nullptr;
 }
 
 /*
@@ -128,7 +128,7 @@ static void check_quorum(struct health_check *c)
         n_up += !c->members[i].is_learner && responds(c, i);
     }
     quorum = n_voters / 2 + 1;
-    if (problem != NULL) {
+    if (problem != nullptr) {
         add(c, SEVERITY(ERROR), "quorum", 0,
             TEXT("%s has %.*s", c->service->config.self->name,
                  (int)strcspn(problem, ";"), problem),
@@ -187,7 +187,7 @@ static void check_members(struct health_check *c)
                 TEXT("Member %s at %s has not started yet", name, url),
                 TEXT("Start it, or remove it with 'pawlctl member remove %s'.",
                      name));
-        } else if (missing_quorum(c) != NULL) {
+        } else if (missing_quorum(c) != nullptr) {
             add(c, SEVERITY(WARNING), "member", m->id,
                 TEXT("%s is not responding to %s: %s", name,
                      c->service->config.self->name, c->reports[i]->failure),
@@ -231,7 +231,7 @@ static bool is_reached_by_any_member(const struct health_check *c, raft_id id)
     for (size_t i = 0; i < c->n; i++) {
         const stats *reported = c->reports[i]->stats;
 
-        for (size_t j = 0; reported != NULL && j < reported->n_links; j++) {
+        for (size_t j = 0; reported != nullptr && j < reported->n_links; j++) {
             if (reported->links[j]->member == id &&
                 reported->links[j]->failure[0] == '\0') {
                 return true;
@@ -255,7 +255,7 @@ static void check_links(struct health_check *c, raft_id id,
         const struct member *to =
             members_find(applier_member_set(c->service->applier), k->member);
 
-        if (k->failure[0] != '\0' && to != NULL &&
+        if (k->failure[0] != '\0' && to != nullptr &&
             is_reached_by_any_member(c, to->id)) {
             add(c, SEVERITY(WARNING), "link", id,
                 TEXT("The link from %s to %s is broken", name_of(c, id),
@@ -280,7 +280,7 @@ static const Pawl__V1__StatsResponse__Lag *lag_of(const struct health_check *c,
     for (size_t i = 0; i < c->n; i++) {
         const stats *reported = c->reports[i]->stats;
 
-        for (size_t j = 0; c->members[i].id == leader && reported != NULL &&
+        for (size_t j = 0; c->members[i].id == leader && reported != nullptr &&
                            j < reported->n_lags;
              j++) {
             if (reported->lags[j]->member == id) {
@@ -288,14 +288,14 @@ static const Pawl__V1__StatsResponse__Lag *lag_of(const struct health_check *c,
             }
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static void check_lag(struct health_check *c, raft_id id, const stats *reported)
 {
     const Pawl__V1__StatsResponse__Lag *lag = lag_of(c, id);
     bool is_far_behind =
-        lag != NULL && (lag->entries > LAG_ENTRIES_MAX || lag->ms > LAG_MS_MAX);
+        lag != nullptr && (lag->entries > LAG_ENTRIES_MAX || lag->ms > LAG_MS_MAX);
     bool is_unready = reported->waits_for[0] != '\0';
     /*
      * If the member has fallen far behind while running, advice to wait would
@@ -533,13 +533,13 @@ static void check_certificates(struct health_check *c, raft_id id,
 static void check_ports(struct health_check *c)
 {
     bool has_users = auth_is_enabled(applier_auth(c->service->applier));
-    const char *any_client = NULL, *clear_text = NULL, *any_peer = NULL;
+    const char *any_client = nullptr, *clear_text = nullptr, *any_peer = nullptr;
 
     for (size_t i = 0; i < c->n; i++) {
         const stats *reported = c->reports[i]->stats;
         const char *name = name_of(c, c->members[i].id);
 
-        if (reported != NULL) {
+        if (reported != nullptr) {
             any_client = reported->admits_any_client ? join(c, any_client, name)
                                                      : any_client;
             clear_text = reported->has_clear_text ? join(c, clear_text, name)
@@ -548,7 +548,7 @@ static void check_ports(struct health_check *c)
                 reported->admits_any_peer ? join(c, any_peer, name) : any_peer;
         }
     }
-    if (any_client != NULL && !has_users) {
+    if (any_client != nullptr && !has_users) {
         add(c, SEVERITY(WARNING), "ports", 0,
             TEXT("The client port of %s lets other machines read and write all "
                  "keys without authentication",
@@ -556,7 +556,7 @@ static void check_ports(struct health_check *c)
             "Use https:// and require client certificates (--cert-file, "
             "--key-file and --trusted-ca-file), or create users and run "
             "'pawlctl auth enable'. See SECURITY.md.");
-    } else if (clear_text != NULL) {
+    } else if (clear_text != nullptr) {
         add(c, SEVERITY(WARNING), "ports", 0,
             TEXT("The client port of %s transmits passwords and data in clear "
                  "text",
@@ -564,7 +564,7 @@ static void check_ports(struct health_check *c)
             "Use https:// in --listen-client-urls and --advertise-client-urls, "
             "and set --cert-file and --key-file. See docs/deploy/tls.md.");
     }
-    if (any_peer != NULL) {
+    if (any_peer != nullptr) {
         add(c, SEVERITY(NOTE), "ports", 0,
             TEXT("The peer port of %s is not protected by a cluster secret",
                  any_peer),
@@ -582,18 +582,18 @@ static void check_ports(struct health_check *c)
  * all the others. */
 static void check_clocks(struct health_check *c)
 {
-    const Pawl__V1__MemberStats *late = NULL;
+    const Pawl__V1__MemberStats *late = nullptr;
     uint64_t ms = CLOCK_MS_MAX;
 
     for (size_t i = 0; i < c->n; i++) {
         const stats *reported = c->reports[i]->stats;
 
-        if (reported != NULL && reported->ahead_ms > ms) {
+        if (reported != nullptr && reported->ahead_ms > ms) {
             late = c->reports[i];
             ms = reported->ahead_ms;
         }
     }
-    if (late != NULL) {
+    if (late != nullptr) {
         add(c, SEVERITY(WARNING), "clock", 0,
             TEXT("The clock on %s is %.0f s ahead of the clock on %s",
                  name_of(c, late->stats->ahead_member), (double)ms / 1000,
@@ -606,13 +606,13 @@ static void check_clocks(struct health_check *c)
 
 static void check_versions(struct health_check *c)
 {
-    const char *all = NULL;
+    const char *all = nullptr;
     bool differ = false;
 
     for (size_t i = 0; i < c->n; i++) {
         const stats *reported = c->reports[i]->stats;
 
-        if (reported != NULL) {
+        if (reported != nullptr) {
             differ |= strcmp(reported->pawl_version, PAWL_VERSION) != 0;
             all = join(c, all,
                        TEXT("%s %s", name_of(c, c->members[i].id),
@@ -667,7 +667,7 @@ void problems_find(const struct service *s, struct backup_times times,
     for (size_t i = 0; i < c.n; i++) {
         const stats *reported = c.reports[i]->stats;
 
-        if (reported != NULL) {
+        if (reported != nullptr) {
             check_other_clusters(&c, c.members[i].id, reported);
             check_links(&c, c.members[i].id, reported);
             check_space(&c, c.members[i].id, reported);

@@ -92,8 +92,8 @@ static const char *failure_of(const struct member_stats *stats, raft_id id,
                                                         : "not connected");
         }
     }
-    if (r == NULL || !r->is_expired) {
-        return NULL;
+    if (r == nullptr || !r->is_expired) {
+        return nullptr;
     }
     return arena_printf(arena, "no response for %" PRIu64 " s",
                         (node_now_ms(stats->service->node) - r->received_ms) /
@@ -113,7 +113,7 @@ static void watch_links(struct member_stats *stats, struct arena *arena)
 
     for (size_t i = 0; i < n; i++) {
         struct link_state k = {members[i].id,
-                               failure_of(stats, members[i].id, arena) != NULL,
+                               failure_of(stats, members[i].id, arena) != nullptr,
                                node_now_ms(s->node)};
 
         for (size_t j = 0; j < stats->n_links; j++) {
@@ -141,14 +141,14 @@ static void add_links(const struct member_stats *stats, struct arena *arena,
         const char *failure = failure_of(stats, k->id, arena);
         Pawl__V1__StatsResponse__Link *link;
 
-        if (k->is_broken != (failure != NULL) ||
+        if (k->is_broken != (failure != nullptr) ||
             response->clock_ms - k->since_ms < LINK_SETTLED_MS) {
             continue;
         }
         link = arena_alloc(arena, sizeof(*link));
         pawl__v1__stats_response__link__init(link);
         link->member = k->id;
-        if (failure != NULL) {
+        if (failure != nullptr) {
             /* The string is not modified. */
             link->failure = (char *)(uintptr_t)failure;
         }
@@ -171,12 +171,12 @@ bool stats_lag_entries(const struct member_stats *stats,
     raft_index last = raft_last_index(node_raft(stats->service->node)),
                has = p->match_index;
 
-    if (has == 0 && r != NULL && r->last->stats != NULL) {
+    if (has == 0 && r != nullptr && r->last->stats != nullptr) {
         has = r->last->stats->applied_index;
     }
     *entries = has < last ? last - has : 0;
     /* A member without client URLs has never started, so its log is empty. */
-    return has > 0 || r != NULL || m == NULL || m->n_client_urls == 0;
+    return has > 0 || r != nullptr || m == nullptr || m->n_client_urls == 0;
 }
 
 static void add_lags(const struct member_stats *stats, struct arena *arena,
@@ -212,8 +212,8 @@ static void count_requests(void *context, const struct rpc_method *m,
 {
     Pawl__V1__StatsResponse *response = context;
 
-    if (strstr(m->path, ".Maintenance/") == NULL &&
-        strstr(m->path, ".Cluster/") == NULL) {
+    if (strstr(m->path, ".Maintenance/") == nullptr &&
+        strstr(m->path, ".Cluster/") == nullptr) {
         response->requests += counts->started;
     }
 }
@@ -221,7 +221,7 @@ static void count_requests(void *context, const struct rpc_method *m,
 static void add_log_writes(const struct service *s,
                            Pawl__V1__StatsResponse *response)
 {
-    if (s->parts->logthread != NULL) {
+    if (s->parts->logthread != nullptr) {
         const struct histogram *h = logthread_write_times(s->parts->logthread);
 
         for (size_t i = 0; i < HISTOGRAM_BUCKETS; i++) {
@@ -247,7 +247,7 @@ static void add_clocks(const struct member_stats *stats,
         int64_t received_ms =
             response->time_ms - (int64_t)(response->clock_ms - r->received_ms);
 
-        if (r->is_expired || other == NULL) {
+        if (r->is_expired || other == nullptr) {
             continue;
         }
         if (other->time_ms > received_ms + (int64_t)response->ahead_ms) {
@@ -282,11 +282,11 @@ static void add_certificates(const struct tls *tls, bool always,
                              char *const *urls, size_t n, struct arena *arena,
                              Pawl__V1__StatsResponse *response)
 {
-    if (tls == NULL) {
+    if (tls == nullptr) {
         return;
     }
     expiry_each_file(tls, response->time_ms / 1000, keep_most_urgent, response);
-    if (tls_reload_error(tls) != NULL) {
+    if (tls_reload_error(tls) != nullptr) {
         response->certificate_error =
             arena_printf(arena, "%s", tls_reload_error(tls));
     }
@@ -302,9 +302,9 @@ static void add_certificates(const struct tls *tls, bool always,
 static const char *snapshot_progress(const struct service *s,
                                      struct arena *arena)
 {
-    return s->parts->snapshots != NULL
+    return s->parts->snapshots != nullptr
                ? snapshots_progress(s->parts->snapshots, arena)
-               : NULL;
+               : nullptr;
 }
 
 const char *stats_catch_up_message(const struct service *s, struct arena *arena)
@@ -313,7 +313,7 @@ const char *stats_catch_up_message(const struct service *s, struct arena *arena)
     bool lags = service_check_local(s) != ST_OK ||
                 node_check_stale(s->node) == ST_NOT_CAUGHT_UP;
 
-    if (snapshot != NULL || !lags) {
+    if (snapshot != nullptr || !lags) {
         return snapshot;
     }
     return arena_printf(
@@ -347,11 +347,11 @@ static void add_condition(const struct member_stats *stats, struct arena *arena,
     const struct member *self = s->config.self;
     const char *awaited = stats_catch_up_message(s, arena);
 
-    if (awaited != NULL) {
+    if (awaited != nullptr) {
         /* The string is not modified. */
         response->waits_for = (char *)(uintptr_t)awaited;
         response->is_only_stale = service_check_local(s) == ST_OK &&
-                                  snapshot_progress(s, arena) == NULL;
+                                  snapshot_progress(s, arena) == nullptr;
     }
     if (response->clock_ms - stats->log_written_ms < LOG_WRITE_KEPT_MS) {
         response->log_write_ms = stats->log_write_ms;
@@ -365,15 +365,15 @@ static void add_condition(const struct member_stats *stats, struct arena *arena,
     response->admits_any_client = ports->admits_any_client;
     response->has_clear_text = ports->has_clear_text;
     response->admits_any_peer = ports->admits_any_peer;
-    if (s->parts->foreign_server != NULL) {
+    if (s->parts->foreign_server != nullptr) {
         response->foreign_server = (char *)(uintptr_t)s->parts->foreign_server;
     }
-    if (s->parts->foreign_peer != NULL) {
+    if (s->parts->foreign_peer != nullptr) {
         response->foreign_peer = (char *)(uintptr_t)s->parts->foreign_peer;
     }
     add_limits(stats, arena, response);
     add_clocks(stats, response);
-    if (s->parts->peers != NULL) {
+    if (s->parts->peers != nullptr) {
         add_links(stats, arena, response);
         add_certificates(ports->client_tls, false, self->client_urls,
                          self->n_client_urls, arena, response);
@@ -482,14 +482,14 @@ static void record_backups(struct member_stats *stats)
     const struct node *node = stats->service->node;
     struct snapshots_stats snapshots_stats = {};
 
-    if (stats->service->parts->snapshots != NULL) {
+    if (stats->service->parts->snapshots != nullptr) {
         snapshots_get_stats(stats->service->parts->snapshots, &snapshots_stats);
     }
     record_backup(stats, snapshots_stats.backup_time);
     for (size_t i = 0; i < node_report_count(node); i++) {
         const struct member_report *r = node_report_at(node, i);
 
-        if (!r->is_expired && r->last->stats != NULL) {
+        if (!r->is_expired && r->last->stats != nullptr) {
             record_backup(stats, r->last->stats->backup_time);
         }
     }
@@ -519,7 +519,7 @@ void stats_tick(struct member_stats *stats)
     stats->measured_ms = now_ms;
     measure_log_writes(stats);
     measure_rejections(stats, now_ms);
-    if (s->parts->peers != NULL) {
+    if (s->parts->peers != nullptr) {
         arena_init(&arena);
         watch_links(stats, &arena);
         arena_release(&arena);
@@ -548,10 +548,10 @@ static Pawl__V1__MemberStats *describe(const struct member_stats *stats,
         return m;
     }
     failure = failure_of(stats, id, arena);
-    if (failure != NULL) {
+    if (failure != nullptr) {
         /* The string is not modified. */
         m->failure = (char *)(uintptr_t)failure;
-    } else if (r != NULL) {
+    } else if (r != nullptr) {
         m->stats = r->last->stats;
     }
     return m;
@@ -586,9 +586,9 @@ static void on_cluster_stats(struct rpc_call *c, const void *m)
  */
 static const struct method methods[] = {
     METHOD("/pawl.v1.Maintenance/Stats", etcdserverpb__status_request,
-           METHOD_ANY_MEMBER, NULL, on_stats),
+           METHOD_ANY_MEMBER, nullptr, on_stats),
     METHOD("/pawl.v1.Maintenance/ClusterStats", etcdserverpb__status_request,
-           METHOD_ANY_MEMBER, NULL, on_cluster_stats),
+           METHOD_ANY_MEMBER, nullptr, on_cluster_stats),
 };
 
 const struct method_table stats_service = {methods, ARRAY_LENGTH(methods)};

@@ -72,7 +72,7 @@ static enum raft_status append_with_times(struct node *n,
     b->size = 0;
     buffer_reserve(b, size + NODE_TIMES_BYTES_MAX);
     buffer_append(b, command, size);
-    if (n->env.wall_s != NULL) {
+    if (n->env.wall_s != nullptr) {
         add_field(b, FIELD_TIME, n->env.wall_s(n->env.context));
     }
     add_field(b, FIELD_UPTIME_ADDED, (uint32_t)added_s);
@@ -128,7 +128,7 @@ bool node_command_is_by_member(const uint8_t *command, size_t size)
 
     arena_init(&arena);
     c = pawl__command__v1__command__unpack(&arena.allocator, size, command);
-    is_by_member = c != NULL && c->by_member;
+    is_by_member = c != nullptr && c->by_member;
     arena_release(&arena);
     return is_by_member;
 }

@@ -113,7 +113,7 @@ static void notify_listeners(const struct node_apply *a,
 
 static void notify_of_permissions(const struct node_apply *a)
 {
-    if (a->on_permissions != NULL) {
+    if (a->on_permissions != nullptr) {
         a->on_permissions(a->permissions_context);
     }
 }
@@ -148,7 +148,7 @@ static void complete_entry(struct node *n, const struct node_apply *a,
 {
     raft_index index = applier_index(n->applier);
 
-    if (n->env.observer != NULL && n->env.observer->applied != NULL) {
+    if (n->env.observer != nullptr && n->env.observer->applied != nullptr) {
         n->env.observer->applied(n->env.context, e, &a->result);
     }
     if (a->result.permissions_changed) {
@@ -237,10 +237,10 @@ void node_apply_restored(struct node *n)
     node_proposals_restored(n);
     node_announce_members(n);
     notify_of_permissions(n->apply);
-    notify_listeners(n->apply, NULL, 0);
+    notify_listeners(n->apply, nullptr, 0);
 }
 
 const struct apply_result *node_entry_in_progress(const struct node *n)
 {
-    return applier_is_settled(n->applier) ? NULL : &n->apply->result;
+    return applier_is_settled(n->applier) ? nullptr : &n->apply->result;
 }

@@ -33,7 +33,7 @@ uint64_t node_now_ms(const struct node *n)
 
 uint64_t node_boot_ms(const struct node *n)
 {
-    return n->env.boot_ms != NULL ? n->env.boot_ms(n->env.context)
+    return n->env.boot_ms != nullptr ? n->env.boot_ms(n->env.context)
                                   : node_now_ms(n);
 }
 

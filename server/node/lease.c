@@ -398,7 +398,7 @@ void node_on_lease_result(struct node *n,
 
     HASH_FIND(hh, n->leases->by_request, &item->request, sizeof(item->request),
               q);
-    if (q != NULL && q->origin == 0) {
+    if (q != nullptr && q->origin == 0) {
         q->granted_index = item->granted_index;
         complete_query(q, item->ttl, item->granted_ttl);
     }
@@ -548,14 +548,14 @@ static void expire_queries(struct node *n, uint64_t now_ms)
     struct query_list overdue = LIST_HEAD_INITIALIZER(overdue);
     struct node_lease_query *q, *next;
 
-    for (q = LIST_FIRST(&n->leases->queries); q != NULL; q = next) {
+    for (q = LIST_FIRST(&n->leases->queries); q != nullptr; q = next) {
         next = LIST_NEXT(q, link);
         if (is_overdue(q, now_ms) || node_gives_up(n, &q->read, now_ms)) {
             LIST_REMOVE(q, link);
             LIST_INSERT_HEAD(&overdue, q, link);
         }
     }
-    while ((q = LIST_FIRST(&overdue)) != NULL) {
+    while ((q = LIST_FIRST(&overdue)) != nullptr) {
         end_query(q, node_timeout_status(n, raft_leader(n->raft) != 0), 0, 0);
     }
 }
@@ -604,7 +604,7 @@ void node_leases_stop(struct node *n)
 {
     struct node_lease_query *q;
 
-    while ((q = LIST_FIRST(&n->leases->queries)) != NULL) {
+    while ((q = LIST_FIRST(&n->leases->queries)) != nullptr) {
         end_query(q, ST_STOPPED, 0, 0);
     }
 }

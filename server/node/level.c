@@ -18,7 +18,7 @@
 static bool supports(const struct node *n, raft_id id, unsigned level)
 {
     return id == n->config.id ||
-           (n->env.member_level != NULL &&
+           (n->env.member_level != nullptr &&
             n->env.member_level(n->env.context, id) >= level);
 }
 
@@ -64,7 +64,7 @@ static size_t find_submessages(ProtobufCMessage *m,
         return *(const size_t *)quantifier;
     }
     *out = field;
-    return **out != NULL;
+    return **out != nullptr;
 }
 
 /*
@@ -77,7 +77,7 @@ void node_drop_unknown_fields(ProtobufCMessage *m)
 {
     m->n_unknown_fields = 0;
     for (size_t i = 0; i < m->descriptor->n_fields; i++) {
-        ProtobufCMessage **list = NULL;
+        ProtobufCMessage **list = nullptr;
         size_t n = find_submessages(m, &m->descriptor->fields[i], &list);
 
         for (size_t j = 0; j < n; j++) {
@@ -100,7 +100,7 @@ bool node_on_cluster_level(struct node *n, unsigned level)
 {
     if (level > n->cluster_level) {
         n->cluster_level = level;
-        if (!node_is_too_old(n) && n->env.level_reached != NULL) {
+        if (!node_is_too_old(n) && n->env.level_reached != nullptr) {
             n->env.level_reached(n->env.context, level);
         }
     }

@@ -196,7 +196,7 @@ struct node *node_new(const struct node_config *config,
  * call the node. */
 void node_free(struct node *n)
 {
-    if (n == NULL) {
+    if (n == nullptr) {
         return;
     }
     node_proposals_stop(n);
@@ -320,7 +320,7 @@ static void handle_ready(struct node *n, const struct raft_ready *rd)
         node_read_result(n, &rd->reads[i]);
     }
     node_reads_serve(n);
-    if (rd->n_snapshots > 0 && n->env.snapshots != NULL) {
+    if (rd->n_snapshots > 0 && n->env.snapshots != nullptr) {
         n->env.snapshots(n->env.context, rd->snapshots, rd->n_snapshots);
     }
 }
@@ -331,7 +331,7 @@ static void confirm_batch(struct node *n)
     uint64_t batch = n->loop->unconfirmed_batch;
 
     n->loop->unconfirmed_batch = 0;
-    if (n->env.observer != NULL) {
+    if (n->env.observer != nullptr) {
         n->env.observer->stable(n->env.context, batch);
     }
     raft_stable(n->raft, batch);
@@ -406,7 +406,7 @@ static bool is_urgent(const Pawl__Peer__V1__Report *now,
 static bool is_connected(const struct node *n, raft_id id)
 {
     /* The level of a member is known only while the link to it is up. */
-    return n->env.member_level != NULL &&
+    return n->env.member_level != nullptr &&
            n->env.member_level(n->env.context, id) != 0;
 }
 
@@ -438,9 +438,9 @@ static void send_report(struct node *n, uint64_t now_ms)
     report.is_willing = node_is_willing(n);
     add_reached(n, &report);
     is_due = now_ms >= r->report_due_ms || is_urgent(&report, &r->reported);
-    if (is_due && n->env.report != NULL) {
+    if (is_due && n->env.report != nullptr) {
         r->reported = report;
-        r->reported.reached = NULL; /* is_urgent() needs only n_reached */
+        r->reported.reached = nullptr; /* is_urgent() needs only n_reached */
         r->report_due_ms = now_ms + REPORT_INTERVAL_MS;
         n->env.report(n->env.context, &report);
     }
@@ -479,7 +479,7 @@ enum raft_status node_step(struct node *n, const struct raft_message *m)
 
     ASSERT(!n->in_ready);
     st = raft_step(n->raft, m);
-    if (n->env.observer != NULL) {
+    if (n->env.observer != nullptr) {
         n->env.observer->stepped(n->env.context, m, st);
     }
     return st;
@@ -524,7 +524,7 @@ enum raft_status node_restore_begin(struct node *n,
     ASSERT(!n->in_ready);
     st = raft_restore_begin(n->raft, s);
     n->restoring = n->restoring || st == RAFT_OK;
-    if (n->env.observer != NULL) {
+    if (n->env.observer != nullptr) {
         n->env.observer->restoring(n->env.context, st);
     }
     return st;

@@ -101,7 +101,7 @@ static uint64_t take_slot(struct node_proposals *ps, struct node_proposal *p)
         ps->free_slots =
             mem_realloc(ps->free_slots, ps->n_slots, sizeof(*ps->free_slots));
         for (size_t i = ps->n_slots; i > old; i--) {
-            ps->slots[i - 1] = NULL;
+            ps->slots[i - 1] = nullptr;
             ps->free_slots[ps->n_free_slots++] = (uint32_t)(i - 1);
         }
     }
@@ -115,9 +115,9 @@ static struct node_proposal *find_proposal(const struct node_proposals *ps,
                                            uint64_t request)
 {
     size_t slot = SLOT_OF(request);
-    struct node_proposal *p = slot < ps->n_slots ? ps->slots[slot] : NULL;
+    struct node_proposal *p = slot < ps->n_slots ? ps->slots[slot] : nullptr;
 
-    return p != NULL && p->request == request ? p : NULL;
+    return p != nullptr && p->request == request ? p : nullptr;
 }
 
 static struct proposal_list *list_of(struct node_proposals *ps,
@@ -134,7 +134,7 @@ static void add_to_writer(struct node_proposals *ps, struct node_proposal *p)
     struct writer *w;
 
     HASH_FIND_PTR(ps->writers, &p->writer, w);
-    if (w == NULL) {
+    if (w == nullptr) {
         w = mem_alloc(1, sizeof(*w));
         w->id = p->writer;
         TAILQ_INIT(&w->queued);
@@ -153,7 +153,7 @@ static void unlink_proposal(struct node_proposals *ps, struct node_proposal *p)
         return;
     }
     HASH_FIND_PTR(ps->writers, &p->writer, w);
-    ASSERT(w != NULL);
+    ASSERT(w != nullptr);
     TAILQ_REMOVE(&w->queued, p, writer_link);
     if (TAILQ_EMPTY(&w->queued)) {
         TAILQ_REMOVE(&ps->round_robin, w, link);
@@ -199,7 +199,7 @@ void node_cancel_proposal(struct node *n, struct node_proposal *p)
     struct node_proposals *ps = n->proposals;
 
     ASSERT(find_proposal(ps, p->request) == p);
-    ps->slots[SLOT_OF(p->request)] = NULL;
+    ps->slots[SLOT_OF(p->request)] = nullptr;
     ps->free_slots[ps->n_free_slots++] = (uint32_t)SLOT_OF(p->request);
     budget_set_charge(&ps->bulk, &p->bulk_bytes, 0);
     unlink_proposal(ps, p);
@@ -211,7 +211,7 @@ void node_detach_proposal(struct node *n, struct node_proposal *p,
     ASSERT(node_proposal_is_sent(p) && !p->no_deadline);
     p->done = to->done;
     *to = *p;
-    to->data = NULL;
+    to->data = nullptr;
     n->proposals->slots[SLOT_OF(p->request)] = to;
     TAILQ_INSERT_AFTER(&n->proposals->sent, p, to, link);
     TAILQ_REMOVE(&n->proposals->sent, p, link);
@@ -225,7 +225,7 @@ static void end_proposal(struct node *n, struct node_proposal *p,
      * failure.
      */
     n->stats.failed_proposals +=
-        result == NULL && status_code(st) == GRPC_UNAVAILABLE;
+        result == nullptr && status_code(st) == GRPC_UNAVAILABLE;
     n->stats.busy_proposals += st == ST_TOO_MANY_REQUESTS;
     n->stats.fenced_writes += st == ST_FENCED;
     p->done(p, st, result);
@@ -264,7 +264,7 @@ void node_propose(struct node *n, struct node_proposal *p,
     p->level = node_set_command_level(n, cmd);
     p->is_change = false;
     p->no_deadline = no_deadline;
-    if (n->env.observer != NULL) {
+    if (n->env.observer != nullptr) {
         n->env.observer->proposed(n->env.context, p->request);
     }
     queue_proposal(n, p, &cmd->base, arena);
@@ -329,7 +329,7 @@ static enum status try_propose(struct node *n, struct node_proposal *p)
     raft_id leader = raft_leader(n->raft);
     enum status st;
 
-    if (p->data == NULL) {
+    if (p->data == nullptr) {
         return ST_PROPOSAL_DROPPED;
     }
     if (p->size > RAFT_ENTRY_BYTES_MAX - NODE_TIMES_BYTES_MAX) {
@@ -410,13 +410,13 @@ void node_proposals_start(struct node *n)
     }
     ps->propose_soon = false;
     last = TAILQ_LAST(&ps->waiting, proposal_list);
-    for (p = TAILQ_FIRST(&ps->waiting); p != NULL; p = next) {
+    for (p = TAILQ_FIRST(&ps->waiting); p != nullptr; p = next) {
         enum status st;
 
-        next = p == last ? NULL : TAILQ_NEXT(p, link);
+        next = p == last ? nullptr : TAILQ_NEXT(p, link);
         st = try_propose(n, p);
         if (st != ST_OK && st != NODE_TRY_LATER && !p->no_deadline) {
-            end_proposal(n, p, st, NULL);
+            end_proposal(n, p, st, nullptr);
         }
     }
 }
@@ -442,21 +442,21 @@ bool node_proposal_rejected(struct node *n,
     struct node_proposal *p = find_proposal(n->proposals, item->request);
     bool is_busy = item->status == PAWL__PEER__V1__FORWARD_STATUS__FORWARD_BUSY;
 
-    if (p == NULL || !is_sent_in(p, item->term)) {
-        return p != NULL;
+    if (p == nullptr || !is_sent_in(p, item->term)) {
+        return p != nullptr;
     }
     if (item->status == PAWL__PEER__V1__FORWARD_STATUS__FORWARD_NOT_LEADER ||
         (is_busy && p->no_deadline)) {
         move_proposal(n->proposals, p, PROPOSAL_WAITING);
     } else if (is_busy) {
-        end_proposal(n, p, ST_TOO_MANY_REQUESTS, NULL);
+        end_proposal(n, p, ST_TOO_MANY_REQUESTS, nullptr);
     } else if (item->status ==
                PAWL__PEER__V1__FORWARD_STATUS__FORWARD_REJECTED) {
         bool is_known = item->why != ST_OK && item->why < STATUS_COUNT;
 
         end_proposal(n, p,
                      is_known ? (enum status)item->why : ST_COMMAND_NOT_APPLIED,
-                     NULL);
+                     nullptr);
     }
     return true;
 }
@@ -465,7 +465,7 @@ void node_on_forward_unsent(struct node *n, uint64_t request, raft_term term)
 {
     struct node_proposal *p = find_proposal(n->proposals, request);
 
-    if (p != NULL && is_sent_in(p, term)) {
+    if (p != nullptr && is_sent_in(p, term)) {
         move_proposal(n->proposals, p, PROPOSAL_WAITING);
     }
 }
@@ -479,18 +479,18 @@ static struct node_proposal *proposal_of(const struct node *n,
     bool is_own = result->member == n->config.id &&
                   result->incarnation == n->config.incarnation;
 
-    return is_own ? find_proposal(n->proposals, result->request) : NULL;
+    return is_own ? find_proposal(n->proposals, result->request) : nullptr;
 }
 
 void node_proposal_applied(struct node *n, const struct apply_result *result)
 {
     struct node_proposal *p = proposal_of(n, result);
 
-    if (p != NULL && result->half_done) {
+    if (p != nullptr && result->half_done) {
         /* The second entry of the joint consensus change will complete the
          * proposal. */
         move_proposal(n->proposals, p, PROPOSAL_UNKNOWN);
-    } else if (p != NULL) {
+    } else if (p != nullptr) {
         end_proposal(n, p, result->status, result);
     }
 }
@@ -504,7 +504,7 @@ void node_proposals_requeue(struct node *n, raft_term applied_term)
 {
     struct node_proposal *p, *next;
 
-    for (p = TAILQ_FIRST(&n->proposals->sent); p != NULL; p = next) {
+    for (p = TAILQ_FIRST(&n->proposals->sent); p != nullptr; p = next) {
         next = TAILQ_NEXT(p, link);
         if (p->state == PROPOSAL_SENT && p->term < applied_term) {
             move_proposal(n->proposals, p, PROPOSAL_WAITING);
@@ -524,13 +524,13 @@ void node_proposals_restored(struct node *n)
     struct node_proposal *p, *next, *last;
 
     last = TAILQ_LAST(&n->proposals->sent, proposal_list);
-    for (p = TAILQ_FIRST(&n->proposals->sent); p != NULL; p = next) {
-        next = p == last ? NULL : TAILQ_NEXT(p, link);
+    for (p = TAILQ_FIRST(&n->proposals->sent); p != nullptr; p = next) {
+        next = p == last ? nullptr : TAILQ_NEXT(p, link);
         if (p->state == PROPOSAL_SENT) {
             move_proposal(n->proposals, p, PROPOSAL_UNKNOWN);
         }
         if (p->no_deadline) {
-            end_proposal(n, p, ST_TIMEOUT, NULL);
+            end_proposal(n, p, ST_TIMEOUT, nullptr);
         }
     }
 }
@@ -577,21 +577,21 @@ static enum status overdue_status(const struct node *n,
 static void expire_list(struct node *n, const struct proposal_list *list,
                         uint64_t now_ms, const struct apply_result *in_progress)
 {
-    uint64_t *requests = NULL;
+    uint64_t *requests = nullptr;
     size_t n_requests = 0, capacity = 0;
     struct node_proposal *p;
 
     TAILQ_FOREACH(p, list, link)
     {
         if (is_overdue(n, p, now_ms) &&
-            (in_progress == NULL || p != proposal_of(n, in_progress))) {
+            (in_progress == nullptr || p != proposal_of(n, in_progress))) {
             ARRAY_PUSH(requests, n_requests, capacity, p->request);
         }
     }
     for (size_t i = 0; i < n_requests; i++) {
         p = find_proposal(n->proposals, requests[i]);
-        if (p != NULL && is_overdue(n, p, now_ms)) {
-            end_proposal(n, p, overdue_status(n, p), NULL);
+        if (p != nullptr && is_overdue(n, p, now_ms)) {
+            end_proposal(n, p, overdue_status(n, p), nullptr);
         }
     }
     free(requests);
@@ -610,9 +610,9 @@ static void stop_list(struct node_proposals *ps, struct proposal_list *list)
 {
     struct node_proposal *p;
 
-    while ((p = TAILQ_FIRST(list)) != NULL) {
+    while ((p = TAILQ_FIRST(list)) != nullptr) {
         unlink_proposal(ps, p);
-        p->done(p, node_proposal_is_sent(p) ? ST_TIMEOUT : ST_STOPPED, NULL);
+        p->done(p, node_proposal_is_sent(p) ? ST_TIMEOUT : ST_STOPPED, nullptr);
     }
 }
 

@@ -103,7 +103,7 @@ static void end_reads(struct read_list *list, enum status st)
 {
     struct node_read *r;
 
-    while ((r = LIST_FIRST(list)) != NULL) {
+    while ((r = LIST_FIRST(list)) != nullptr) {
         LIST_REMOVE(r, link);
         r->done(r, st);
     }
@@ -216,10 +216,10 @@ static raft_index applied_elsewhere(const struct node *n)
             continue;
         }
         n_voters++;
-        if (report != NULL || id == n->config.id) {
+        if (report != nullptr || id == n->config.id) {
             n_known++;
         }
-        if (report != NULL && report->applied_index > highest) {
+        if (report != nullptr && report->applied_index > highest) {
             highest = report->applied_index;
         }
     }
@@ -348,7 +348,7 @@ static void serve_index(struct node_reads *rs, struct read_batch *b)
     struct read_list served = LIST_HEAD_INITIALIZER(served);
     struct node_read *r = LIST_FIRST(&b->reads), *next;
 
-    for (; r != NULL && rs->n_served < SERVED_READS_MAX; r = next) {
+    for (; r != nullptr && rs->n_served < SERVED_READS_MAX; r = next) {
         next = LIST_NEXT(r, link);
         if (r->needs_only_index) {
             r->index = b->index;
@@ -357,7 +357,7 @@ static void serve_index(struct node_reads *rs, struct read_batch *b)
         }
     }
     ASSERT(b->state == BATCH_CONFIRMED);
-    if (r == NULL) {
+    if (r == nullptr) {
         b->state = BATCH_APPLYING;
     }
     end_reads(&served, ST_OK);
@@ -386,7 +386,7 @@ void node_read_result(struct node *n, const struct raft_read_result *result)
 {
     struct read_batch *b, *next;
 
-    for (b = TAILQ_FIRST(&n->reads->batches); b != NULL; b = next) {
+    for (b = TAILQ_FIRST(&n->reads->batches); b != nullptr; b = next) {
         next = TAILQ_NEXT(b, link);
         if (has_index(b) || b->context > result->context) {
             continue;
@@ -417,7 +417,7 @@ static void end_revision_reads(struct node *n, int64_t revision,
     struct read_list ended = LIST_HEAD_INITIALIZER(ended);
     struct node_read *r, *next;
 
-    for (r = LIST_FIRST(&n->reads->by_revision); r != NULL; r = next) {
+    for (r = LIST_FIRST(&n->reads->by_revision); r != nullptr; r = next) {
         next = LIST_NEXT(r, link);
         if (r->revision <= revision || r->deadline_ms <= deadline_ms) {
             move_read(r, &ended);
@@ -443,7 +443,7 @@ void node_reads_serve(struct node *n)
     if (!applier_is_settled(n->applier)) {
         return;
     }
-    for (b = TAILQ_FIRST(&n->reads->batches); b != NULL; b = next) {
+    for (b = TAILQ_FIRST(&n->reads->batches); b != nullptr; b = next) {
         next = TAILQ_NEXT(b, link);
         if (has_index(b) && b->index <= applied) {
             serve_state(n->reads, b);
@@ -481,7 +481,7 @@ static bool expire_reads(struct node *n, struct read_list *list,
     struct node_read *r, *next;
     bool has_ended = false;
 
-    for (r = LIST_FIRST(list); r != NULL; r = next) {
+    for (r = LIST_FIRST(list); r != nullptr; r = next) {
         next = LIST_NEXT(r, link);
         if (r->deadline_ms <= now_ms || node_gives_up(n, r, now_ms)) {
             LIST_REMOVE(r, link);
@@ -514,7 +514,7 @@ static void expire_until_in_sync(struct node *n, uint64_t now_ms)
     bool is_stale = node_check_stale(n) != ST_OK;
     struct node_read *r, *next;
 
-    for (r = LIST_FIRST(&n->reads->until_in_sync); r != NULL; r = next) {
+    for (r = LIST_FIRST(&n->reads->until_in_sync); r != nullptr; r = next) {
         next = LIST_NEXT(r, link);
         if (is_stale || r->deadline_ms <= now_ms ||
             node_gives_up(n, r, now_ms)) {
@@ -532,7 +532,7 @@ void node_reads_tick(struct node *n, uint64_t now_ms)
     if (n->reads->needs_confirmation) {
         n->reads->unconfirmed_ticks++;
     }
-    for (b = TAILQ_FIRST(&n->reads->batches); b != NULL; b = next) {
+    for (b = TAILQ_FIRST(&n->reads->batches); b != nullptr; b = next) {
         next = TAILQ_NEXT(b, link);
         if (has_index(b) && node_cannot_apply(n)) {
             end_reads(&b->reads, ST_NOT_CAUGHT_UP);
@@ -562,7 +562,7 @@ void node_reads_stop(struct node *n)
 {
     struct read_batch *b;
 
-    while ((b = TAILQ_FIRST(&n->reads->batches)) != NULL) {
+    while ((b = TAILQ_FIRST(&n->reads->batches)) != nullptr) {
         remove_batch(n->reads, b);
     }
     end_reads(&n->reads->unbatched, ST_STOPPED);

@@ -110,7 +110,7 @@ const char *node_disk_fault(const struct node *n)
     if (node_has_lost_files(n)) {
         return NODE_LOST_FILES_TEXT;
     }
-    return node_disk_is_stalled(n) ? NODE_STALLED_TEXT : NULL;
+    return node_disk_is_stalled(n) ? NODE_STALLED_TEXT : nullptr;
 }
 
 bool node_cannot_apply(const struct node *n)
@@ -189,7 +189,7 @@ void node_on_snapshot_request(struct node *n, raft_id from,
      * committed. Without a leader, this member has no other way to learn that.
      */
     raft_learn_committed(n->raft, item->snapshot_from, item->term);
-    if (item->snapshot_from > 0 && n->env.snapshot_requested != NULL &&
+    if (item->snapshot_from > 0 && n->env.snapshot_requested != nullptr &&
         n->env.snapshot_requested(n->env.context, to, item->snapshot_from)) {
         result.sends_snapshot = true;
         result.snapshot_for = item->snapshot_for;
@@ -203,7 +203,7 @@ void node_on_snapshot_response(struct node *n,
     if (item->snapshot_for == 0) {
         n->recovery->source_responded = true;
         n->recovery->quiet_since_ms = node_now_ms(n);
-    } else if (n->env.snapshot_delegated != NULL) {
+    } else if (n->env.snapshot_delegated != nullptr) {
         n->env.snapshot_delegated(n->env.context, item->snapshot_for,
                                   item->installed_index);
     }

@@ -96,8 +96,8 @@ static void submit_held(struct node *n)
     if (n->restoring) {
         return; /* Write nothing: the snapshot is newer than these changes. */
     }
-    if (c != NULL && c->index <= raft_stable_index(n->raft)) {
-        n->state->held = NULL;
+    if (c != nullptr && c->index <= raft_stable_index(n->raft)) {
+        n->state->held = nullptr;
         n->state->taken_ms = node_now_ms(n);
         n->env.state_write(n->env.context, c);
     }
@@ -122,11 +122,11 @@ void node_flush_state(struct node *n)
     struct changeset *c;
 
     submit_held(n);
-    if (n->state->held != NULL) {
+    if (n->state->held != nullptr) {
         return;
     }
     c = applier_take_changes(n->applier);
-    if (c != NULL) {
+    if (c != nullptr) {
         /* Without this checkpoint, the compaction after the write would have
          * to wait: see needed_after(). */
         c->needs_checkpoint =
@@ -166,9 +166,9 @@ void node_maybe_flush_state(struct node *n)
 
 void node_state_restored(struct node *n)
 {
-    if (n->state->held != NULL) { /* the snapshot includes these changes */
+    if (n->state->held != nullptr) { /* the snapshot includes these changes */
         changeset_free(n->state->held);
-        n->state->held = NULL;
+        n->state->held = nullptr;
         end_write(n->state);
     }
     ASSERT(n->state->n_writes == 0);
@@ -209,7 +209,7 @@ bool node_state_is_stuck(const struct node *n)
     uint64_t limit_ms = MAX(n->config.request_timeout_ms,
                             node_disk_stall_ms(n) + n->config.election_ms);
     bool is_awaited = node_state_is_behind(n) || node_state_delays_bulk(n);
-    size_t n_held = n->state->held != NULL ? 1 : 0;
+    size_t n_held = n->state->held != nullptr ? 1 : 0;
     bool is_overdue = n->state->n_writes > n_held &&
                       node_now_ms(n) - n->state->taken_ms >= limit_ms;
 
@@ -249,7 +249,7 @@ static raft_index index_for_disk(const struct node *n, raft_index persisted)
         MAX(n->state->stored_after, raft_first_index(n->raft) - 1);
     bool removes_enough;
 
-    if (n->env.snapshots == NULL) {
+    if (n->env.snapshots == nullptr) {
         return 0; /* a follower may need any entry, also after a restart */
     }
     to = MIN(to, n->state->checkpointed);
@@ -293,7 +293,7 @@ static void maybe_compact(struct node *n, raft_index persisted)
     if (applier_term(n->applier) <= 1) {
         return;
     }
-    if (n->env.snapshots == NULL && raft_min_match_index(n->raft) < to) {
+    if (n->env.snapshots == nullptr && raft_min_match_index(n->raft) < to) {
         /* Without snapshots, keep all entries that any member still needs. */
         to = raft_min_match_index(n->raft);
     }
@@ -322,7 +322,7 @@ static void maybe_compact(struct node *n, raft_index persisted)
 void node_persisted(struct node *n, raft_index index, raft_index checkpointed)
 {
     ASSERT(index <= raft_stable_index(n->raft));
-    if (n->env.observer != NULL) {
+    if (n->env.observer != nullptr) {
         n->env.observer->persisted(n->env.context, index);
     }
     end_write(n->state);

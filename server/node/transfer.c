@@ -150,7 +150,7 @@ static unsigned priority_of(const struct node *n, raft_id id)
     if (id == n->config.id) {
         return n->config.leader_priority;
     }
-    return r != NULL ? r->last->leader_priority : NODE_PRIORITY_DEFAULT;
+    return r != nullptr ? r->last->leader_priority : NODE_PRIORITY_DEFAULT;
 }
 
 /* Does the member ask for leadership, and has its backoff ended? */
@@ -158,7 +158,7 @@ static bool is_eligible(const struct node *n, raft_id id)
 {
     const struct member_report *r = node_report_of(n, id);
 
-    return r != NULL && !r->is_expired && r->last->is_willing &&
+    return r != nullptr && !r->is_expired && r->last->is_willing &&
            node_now_ms(n) >= r->backoff_end_ms;
 }
 
@@ -177,7 +177,7 @@ static int64_t rank_of(const struct node *n, const struct raft_progress *p)
     if (p->cannot_campaign) {
         return RANK_UNABLE;
     }
-    if (lags || (r != NULL && cuts_off_a_member(n, r))) {
+    if (lags || (r != nullptr && cuts_off_a_member(n, r))) {
         return RANK_LAST;
     }
     return is_eligible(n, p->id) ? priority
@@ -280,9 +280,9 @@ static void evaluate_trial(struct node *n, uint64_t now_ms)
     if (leader == 0 || leader == t->on_trial || raft_is_transferring(n->raft)) {
         return;
     }
-    if (r != NULL && now_ms >= t->trial_end_ms) {
+    if (r != nullptr && now_ms >= t->trial_end_ms) {
         r->backoff_timeouts = 0; /* it has passed its trial */
-    } else if (r != NULL && priority_of(n, leader) < priority_of(n, r->id)) {
+    } else if (r != nullptr && priority_of(n, leader) < priority_of(n, r->id)) {
         begin_backoff(n, r);
     }
     begin_trial(n, leader);

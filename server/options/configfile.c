@@ -60,7 +60,7 @@ static char *join(struct reader *r, const yaml_node_t *list)
 
         if (node->type != YAML_SCALAR_NODE) {
             free(all);
-            return NULL;
+            return nullptr;
         }
         longer =
             mem_printf("%s%s%s", all, all[0] != '\0' ? "," : "", text_of(node));
@@ -86,7 +86,7 @@ static char *value_of(const yaml_node_t *scalar)
     if (strcasecmp(text, "null") == 0 || strcmp(text, "~") == 0) {
         return mem_strdup("");
     }
-    return *end == '\0' && strcasestr(text, "e+") != NULL
+    return *end == '\0' && strcasestr(text, "e+") != nullptr
                ? mem_printf("%.17g", number)
                : mem_strdup(text);
 }
@@ -119,7 +119,7 @@ static const char *prefix_of(const char *key)
             return sections[i][1];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /*
@@ -151,12 +151,12 @@ static bool check_unread(struct reader *r, const yaml_node_t *parent)
 static bool read_value(struct reader *r, const char *section, const char *key,
                        const yaml_node_t *node)
 {
-    char *name = name_of(section != NULL ? prefix_of(section) : "", key);
+    char *name = name_of(section != nullptr ? prefix_of(section) : "", key);
     char *value = node->type == YAML_SCALAR_NODE     ? value_of(node)
                   : node->type == YAML_SEQUENCE_NODE ? join(r, node)
-                                                     : NULL;
+                                                     : nullptr;
     bool ok =
-        (value != NULL && value[0] == '\0') ||
+        (value != nullptr && value[0] == '\0') ||
         (r->set(r->context, section, name, value) && check_unread(r, node));
 
     free(name);
@@ -194,7 +194,7 @@ static bool read_mapping(struct reader *r, const char *section,
                             r->path, key->start_mark.line + 1, text_of(key));
             }
         }
-        if (section == NULL && prefix_of(text_of(key)) != NULL &&
+        if (section == nullptr && prefix_of(text_of(key)) != nullptr &&
             node->type == YAML_MAPPING_NODE) {
             ok = read_mapping(r, text_of(key), node) && ok;
         } else {
@@ -215,7 +215,7 @@ static bool read_document(struct reader *r, const yaml_node_t *root)
     }
     r->has_content = true;
     return root->type == YAML_MAPPING_NODE
-               ? read_mapping(r, NULL, root)
+               ? read_mapping(r, nullptr, root)
                : bad(r, root, "expected lines of the form 'FLAG: VALUE'");
 }
 
@@ -225,7 +225,7 @@ static bool read_documents(struct reader *r, yaml_parser_t *parser)
 
     while (yaml_parser_load(parser, &r->document)) {
         const yaml_node_t *root = yaml_document_get_root_node(&r->document);
-        bool is_end = root == NULL, ok = is_end || read_document(r, root);
+        bool is_end = root == nullptr, ok = is_end || read_document(r, root);
 
         yaml_document_delete(&r->document);
         if (is_end || !ok) {
@@ -237,7 +237,7 @@ static bool read_documents(struct reader *r, yaml_parser_t *parser)
                 has_line ? "line" : "byte",
                 has_line ? parser->problem_mark.line + 1
                          : parser->problem_offset,
-                parser->problem != NULL ? parser->problem : "invalid YAML");
+                parser->problem != nullptr ? parser->problem : "invalid YAML");
     return false;
 }
 
@@ -248,7 +248,7 @@ bool configfile_read(const char *path, configfile_set set, void *context)
     yaml_parser_t parser;
     bool ok;
 
-    if (file == NULL) {
+    if (file == nullptr) {
         report_line(LOG_ERROR, "--config-file '%s': %s", path, strerror(errno));
         return false;
     }

@@ -46,8 +46,8 @@ struct discovery {
 static bool have_same_address(const struct addrinfo *one,
                               const struct addrinfo *other)
 {
-    for (const struct addrinfo *a = one; a != NULL; a = a->ai_next) {
-        for (const struct addrinfo *b = other; b != NULL; b = b->ai_next) {
+    for (const struct addrinfo *a = one; a != nullptr; a = a->ai_next) {
+        for (const struct addrinfo *b = other; b != nullptr; b = b->ai_next) {
             if (a->ai_addrlen == b->ai_addrlen &&
                 memcmp(a->ai_addr, b->ai_addr, a->ai_addrlen) == 0) {
                 return true;
@@ -63,7 +63,7 @@ static bool have_same_address(const struct addrinfo *one,
  */
 static bool is_same_server(const char *one, const char *other)
 {
-    struct addrinfo *a = NULL, *b = NULL;
+    struct addrinfo *a = nullptr, *b = nullptr;
     bool is_same =
         strcmp(one, other) == 0 ||
         (net_resolve(one, NET_CONNECT, &a) == 0 &&
@@ -131,7 +131,7 @@ static struct answer ask(const struct query *q)
     struct answer a = {};
     char *records = srv_lookup(&srv, &a.error);
 
-    if (records != NULL) {
+    if (records != nullptr) {
         read_records(q, records, &a);
     }
     free(records);
@@ -157,7 +157,7 @@ bool discovery_set_cluster(struct options *o)
      * immediately, because waiting would not fix that.
      */
     for (unsigned i = 0;
-         a.error != NULL && a.n_own == 0 && o->restore_from == NULL; i++) {
+         a.error != nullptr && a.n_own == 0 && o->restore_from == nullptr; i++) {
         if (i % ATTEMPTS_PER_LOG_LINE == 0) {
             report_line(LOG_WARN, "waiting for DNS: --discovery-srv '%s': %s",
                         q.domain, a.error);
@@ -166,7 +166,7 @@ bool discovery_set_cluster(struct options *o)
         (void)sleep(INTERVAL_S);
         a = ask(&q);
     }
-    ok = a.error == NULL || report_bad("discovery-srv", q.domain, a.error);
+    ok = a.error == nullptr || report_bad("discovery-srv", q.domain, a.error);
     if (ok) {
         o->initial_cluster = mem_strdup(a.cluster);
         free(o->initial_advertise_peer_urls);
@@ -180,7 +180,7 @@ bool discovery_set_cluster(struct options *o)
 
 void discovery_free(struct discovery *d)
 {
-    if (d == NULL || atomic_fetch_sub(&d->references, 1) > 1) {
+    if (d == nullptr || atomic_fetch_sub(&d->references, 1) > 1) {
         return;
     }
     free(d->query.domain);
@@ -204,7 +204,7 @@ static void *lookup_thread(void *context)
          (void)sleep(INTERVAL_S)) {
         struct answer a = ask(&d->query);
 
-        if (a.error == NULL && strcmp(a.own_url, d->query.peer_urls) == 0 &&
+        if (a.error == nullptr && strcmp(a.own_url, d->query.peer_urls) == 0 &&
             strcmp(a.cluster, d->cluster) != 0) {
             free(d->cluster);
             d->cluster = mem_strdup(a.cluster);
@@ -213,7 +213,7 @@ static void *lookup_thread(void *context)
         answer_release(&a);
     }
     discovery_free(d);
-    return NULL;
+    return nullptr;
 }
 
 struct discovery *discovery_new(const struct options *o)
@@ -226,10 +226,10 @@ struct discovery *discovery_new(const struct options *o)
         mem_strdup(o->name), mem_strdup(o->initial_advertise_peer_urls)};
     d->cluster = mem_strdup(o->initial_cluster);
     atomic_store(&d->references, 2);
-    if (pthread_create(&thread, NULL, lookup_thread, d) != 0) {
+    if (pthread_create(&thread, nullptr, lookup_thread, d) != 0) {
         atomic_store(&d->references, 1);
         discovery_free(d);
-        return NULL;
+        return nullptr;
     }
     (void)pthread_detach(thread);
     return d;
@@ -237,5 +237,5 @@ struct discovery *discovery_new(const struct options *o)
 
 char *discovery_take_change(struct discovery *d)
 {
-    return d != NULL ? atomic_exchange(&d->change, NULL) : NULL;
+    return d != nullptr ? atomic_exchange(&d->change, nullptr) : nullptr;
 }

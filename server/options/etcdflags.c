@@ -34,21 +34,21 @@
 static const struct etcd_flag flags[] = {
     /* Storage. */
     IGNORED("wal-dir", "", "pawld stores the Raft log in --data-dir"),
-    IGNORED("snapshot-count", NULL,
+    IGNORED("snapshot-count", nullptr,
             "use --snapshot-catchup-entries to set how many entries log "
             "compaction keeps"),
-    IGNORED("max-wals", NULL, OWN_STORE),
-    IGNORED("max-snapshots", NULL, OWN_STORE),
+    IGNORED("max-wals", nullptr, OWN_STORE),
+    IGNORED("max-snapshots", nullptr, OWN_STORE),
     IGNORED_SWITCH("memory-mlock", "false", "locking memory is not supported"),
-    IGNORED("backend-bbolt-freelist-type", NULL, OWN_STORE),
-    IGNORED("backend-batch-interval", NULL, OWN_STORE),
-    IGNORED("backend-batch-limit", NULL, OWN_STORE),
+    IGNORED("backend-bbolt-freelist-type", nullptr, OWN_STORE),
+    IGNORED("backend-batch-interval", nullptr, OWN_STORE),
+    IGNORED("backend-batch-limit", nullptr, OWN_STORE),
     IGNORED("bootstrap-defrag-threshold-megabytes", "0", OWN_STORE),
     IGNORED_SWITCH("unsafe-no-fsync", "false", "pawld always syncs its files"),
-    IGNORED("compaction-batch-limit", NULL, OWN_TIMING),
-    IGNORED("compaction-sleep-interval", NULL, OWN_TIMING),
-    IGNORED("corrupt-check-time", NULL, ALWAYS_CHECKS),
-    IGNORED("compact-hash-check-time", NULL, ALWAYS_CHECKS),
+    IGNORED("compaction-batch-limit", nullptr, OWN_TIMING),
+    IGNORED("compaction-sleep-interval", nullptr, OWN_TIMING),
+    IGNORED("corrupt-check-time", nullptr, ALWAYS_CHECKS),
+    IGNORED("compact-hash-check-time", nullptr, ALWAYS_CHECKS),
     IGNORED_SWITCH("compact-hash-check-enabled", "true", ALWAYS_CHECKS),
     IGNORED_SWITCH("initial-corrupt-check", "true", ALWAYS_CHECKS),
 
@@ -56,29 +56,29 @@ static const struct etcd_flag flags[] = {
     IGNORED("max-learners", "16",
             "pawld has a fixed limit of 16 learners, not counting those that "
             "are promoted automatically"),
-    IGNORED("grpc-keepalive-min-time", NULL, OWN_TIMING),
-    IGNORED("grpc-keepalive-interval", NULL, OWN_TIMING),
-    IGNORED("grpc-keepalive-timeout", NULL, OWN_TIMING),
-    IGNORED("raft-read-timeout", NULL, OWN_TIMING),
-    IGNORED("raft-write-timeout", NULL, OWN_TIMING),
-    IGNORED("downgrade-check-time", NULL, OWN_TIMING),
+    IGNORED("grpc-keepalive-min-time", nullptr, OWN_TIMING),
+    IGNORED("grpc-keepalive-interval", nullptr, OWN_TIMING),
+    IGNORED("grpc-keepalive-timeout", nullptr, OWN_TIMING),
+    IGNORED("raft-read-timeout", nullptr, OWN_TIMING),
+    IGNORED("raft-write-timeout", nullptr, OWN_TIMING),
+    IGNORED("downgrade-check-time", nullptr, OWN_TIMING),
     IGNORED_SWITCH("socket-reuse-port", "false",
                    "port sharing is not supported"),
     IGNORED_SWITCH("socket-reuse-address", "true",
                    "this feature is always enabled"),
-    IGNORED_SWITCH("next-cluster-version-compatible", NULL, OWN_STORE),
+    IGNORED_SWITCH("next-cluster-version-compatible", nullptr, OWN_STORE),
     IGNORED("feature-gates", "", "pawld has no feature gates"),
 
     /* HTTP. */
-    IGNORED("metrics", NULL, "pawld always exports all its metrics"),
+    IGNORED("metrics", nullptr, "pawld always exports all its metrics"),
     IGNORED_SWITCH("enable-pprof", "false",
                    "pawld does not support Go profiling (pprof)"),
     IGNORED_SWITCH("enable-v2", "false", NO_V2),
     IGNORED("enable-v2v3", "", NO_V2),
-    IGNORED("v2-deprecation", NULL, NO_V2),
+    IGNORED("v2-deprecation", nullptr, NO_V2),
 
     /* Raft. */
-    IGNORED_SWITCH("initial-election-tick-advance", NULL, OWN_TIMING),
+    IGNORED_SWITCH("initial-election-tick-advance", nullptr, OWN_TIMING),
     IGNORED_SWITCH(
         "strict-reconfig-check", "true",
         "pawld always rejects membership changes that would cause quorum loss"),
@@ -89,8 +89,8 @@ static const struct etcd_flag flags[] = {
     IGNORED_SWITCH(
         "enable-lease-checkpoint-persist", "true",
         "pawld always preserves remaining lease TTLs across leader elections"),
-    IGNORED_SWITCH("txn-mode-write-with-shared-buffer", NULL, OWN_STORE),
-    IGNORED_SWITCH("stop-grpc-service-on-defrag", NULL,
+    IGNORED_SWITCH("txn-mode-write-with-shared-buffer", nullptr, OWN_STORE),
+    IGNORED_SWITCH("stop-grpc-service-on-defrag", nullptr,
                    "pawld keeps serving requests during defragmentation"),
 
     /*
@@ -100,12 +100,12 @@ static const struct etcd_flag flags[] = {
     REJECTED("discovery", "", NO_DISCOVERY),
     REJECTED("discovery-token", "", NO_DISCOVERY),
     REJECTED("discovery-endpoints", "", NO_DISCOVERY),
-    IGNORED("discovery-dial-timeout", NULL, NO_DISCOVERY),
-    IGNORED("discovery-request-timeout", NULL, NO_DISCOVERY),
-    IGNORED("discovery-keepalive-time", NULL, NO_DISCOVERY),
-    IGNORED("discovery-keepalive-timeout", NULL, NO_DISCOVERY),
-    IGNORED_SWITCH("discovery-insecure-transport", NULL, NO_DISCOVERY),
-    IGNORED_SWITCH("discovery-insecure-skip-tls-verify", NULL, NO_DISCOVERY),
+    IGNORED("discovery-dial-timeout", nullptr, NO_DISCOVERY),
+    IGNORED("discovery-request-timeout", nullptr, NO_DISCOVERY),
+    IGNORED("discovery-keepalive-time", nullptr, NO_DISCOVERY),
+    IGNORED("discovery-keepalive-timeout", nullptr, NO_DISCOVERY),
+    IGNORED_SWITCH("discovery-insecure-transport", nullptr, NO_DISCOVERY),
+    IGNORED_SWITCH("discovery-insecure-skip-tls-verify", nullptr, NO_DISCOVERY),
     IGNORED("discovery-cert", "", NO_DISCOVERY),
     IGNORED("discovery-key", "", NO_DISCOVERY),
     IGNORED("discovery-cacert", "", NO_DISCOVERY),
@@ -138,23 +138,23 @@ static const struct etcd_flag flags[] = {
     IGNORED("log-package-levels", "", OWN_LOG),
     IGNORED_SWITCH("debug", "false", "use --log-level debug"),
     IGNORED_SWITCH("enable-log-rotation", "false", OWN_LOG),
-    IGNORED("log-rotation-config-json", NULL, OWN_LOG),
+    IGNORED("log-rotation-config-json", nullptr, OWN_LOG),
     IGNORED_SWITCH("enable-distributed-tracing", "false", NO_TRACING),
-    IGNORED("distributed-tracing-address", NULL, NO_TRACING),
-    IGNORED("distributed-tracing-service-name", NULL, NO_TRACING),
-    IGNORED("distributed-tracing-instance-id", NULL, NO_TRACING),
-    IGNORED("distributed-tracing-sampling-rate", NULL, NO_TRACING),
+    IGNORED("distributed-tracing-address", nullptr, NO_TRACING),
+    IGNORED("distributed-tracing-service-name", nullptr, NO_TRACING),
+    IGNORED("distributed-tracing-instance-id", nullptr, NO_TRACING),
+    IGNORED("distributed-tracing-sampling-rate", nullptr, NO_TRACING),
 
     /*
      * The proxy mode is rejected: a proxy holds no data, so starting a member
      * instead would be wrong.
      */
     REJECTED("proxy", "off", "proxy mode is not supported"),
-    IGNORED("proxy-failure-wait", NULL, "proxy mode is not supported"),
-    IGNORED("proxy-refresh-interval", NULL, "proxy mode is not supported"),
-    IGNORED("proxy-dial-timeout", NULL, "proxy mode is not supported"),
-    IGNORED("proxy-write-timeout", NULL, "proxy mode is not supported"),
-    IGNORED("proxy-read-timeout", NULL, "proxy mode is not supported"),
+    IGNORED("proxy-failure-wait", nullptr, "proxy mode is not supported"),
+    IGNORED("proxy-refresh-interval", nullptr, "proxy mode is not supported"),
+    IGNORED("proxy-dial-timeout", nullptr, "proxy mode is not supported"),
+    IGNORED("proxy-write-timeout", nullptr, "proxy mode is not supported"),
+    IGNORED("proxy-read-timeout", nullptr, "proxy mode is not supported"),
 };
 
 const struct etcd_flag *etcd_flag_find(const char *name)
@@ -169,12 +169,12 @@ const struct etcd_flag *etcd_flag_find(const char *name)
             return &flags[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 const char *etcd_flag_name(size_t i)
 {
-    return i < ARRAY_LENGTH(flags) ? flags[i].name : NULL;
+    return i < ARRAY_LENGTH(flags) ? flags[i].name : nullptr;
 }
 
 bool etcd_flag_is_same(const struct etcd_flag *flag, const char *value)
@@ -182,13 +182,13 @@ bool etcd_flag_is_same(const struct etcd_flag *flag, const char *value)
     const char *at = flag->same;
     size_t size = strlen(value);
 
-    while (at != NULL) {
+    while (at != nullptr) {
         size_t n = strcspn(at, "|");
 
         if (n == size && memcmp(at, value, n) == 0) {
             return true;
         }
-        at = at[n] == '|' ? at + n + 1 : NULL;
+        at = at[n] == '|' ? at + n + 1 : nullptr;
     }
     return false;
 }

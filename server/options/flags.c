@@ -19,7 +19,7 @@
 
 /* A boolean flag needs no value, but --name=false is possible. */
 #define SWITCH(group, field, name, help)                                       \
-    FLAG(group, field, name, NULL, "false", help)
+    FLAG(group, field, name, nullptr, "false", help)
 
 static const char *const group_titles[] = {
     [FLAGS_COMMON] = "Common flags",
@@ -37,25 +37,25 @@ static const char *const group_titles[] = {
 static const struct flag flags[] = {
     FLAG(COMMON, name, "name", "NAME", "default",
          "name of this member, which must be unique in the cluster"),
-    FLAG(COMMON, data_dir, "data-dir", "DIR", NULL,
+    FLAG(COMMON, data_dir, "data-dir", "DIR", nullptr,
          "data directory; the files are in DIR/member (default: NAME.pawl, or "
          "NAME.etcd if a restore has created it)"),
     FLAG(COMMON, listen_client_urls, "listen-client-urls", "URLS",
          "http://127.0.0.1:2379",
          "URLs to listen on for client traffic: http:// or https:// with a "
          "host and port, or unix:// or unixs:// with a socket path"),
-    FLAG(COMMON, advertise_client_urls, "advertise-client-urls", "URLS", NULL,
+    FLAG(COMMON, advertise_client_urls, "advertise-client-urls", "URLS", nullptr,
          "client URLs to advertise for this member (default: the listen URLs)"),
     FLAG(COMMON, listen_peer_urls, "listen-peer-urls", "URLS",
          "http://127.0.0.1:2380", "URLs to listen on for peer traffic"),
     FLAG(COMMON, initial_advertise_peer_urls, "initial-advertise-peer-urls",
-         "URLS", NULL,
+         "URLS", nullptr,
          "peer URLs to advertise to the other members (default: the listen "
          "URLs)"),
-    FLAG(COMMON, initial_cluster, "initial-cluster", "NAME=URL,...", NULL,
+    FLAG(COMMON, initial_cluster, "initial-cluster", "NAME=URL,...", nullptr,
          "names and peer URLs of all initial members, or of the existing "
          "members when joining a cluster (default: only this member)"),
-    FLAG(COMMON, config_file, "config-file", "FILE", NULL,
+    FLAG(COMMON, config_file, "config-file", "FILE", nullptr,
          "read the configuration from this YAML file, and ignore other flags "
          "and the environment. pawld warns about what it ignores, or fails if "
          "that concerns security, a recovery or --init"),
@@ -94,12 +94,12 @@ static const struct flag flags[] = {
            "let this learner serve all client requests, like a follower; the "
            "member must be added with --learner"),
 
-    FLAG(HTTP, listen_client_http_urls, "listen-client-http-urls", "URLS", NULL,
+    FLAG(HTTP, listen_client_http_urls, "listen-client-http-urls", "URLS", nullptr,
          "additional URLs to listen on for clients; all client URLs serve both "
          "gRPC and HTTP/1.1"),
-    FLAG(HTTP, listen_metrics_urls, "listen-metrics-urls", "URLS", NULL,
+    FLAG(HTTP, listen_metrics_urls, "listen-metrics-urls", "URLS", nullptr,
          "URLs that serve only health checks and metrics"),
-    FLAG(HTTP, enable_grpc_gateway, "enable-grpc-gateway", NULL, "true",
+    FLAG(HTTP, enable_grpc_gateway, "enable-grpc-gateway", nullptr, "true",
          "serve the JSON API and the web UI; enabled unless set to false"),
     SWITCH(HTTP, ui_write, "ui-write",
            "allow the web UI to edit keys and break locks"),
@@ -112,24 +112,24 @@ static const struct flag flags[] = {
          "allowed Host header values for HTTP/1.1 requests without TLS; other "
          "requests get status 421, except on --listen-metrics-urls"),
 
-    FLAG(CLIENT_TLS, cert_file, "cert-file", "FILE", NULL,
+    FLAG(CLIENT_TLS, cert_file, "cert-file", "FILE", nullptr,
          "server certificate for https:// client URLs, followed by its chain; "
          "reloaded when it changes"),
-    FLAG(CLIENT_TLS, key_file, "key-file", "FILE", NULL,
+    FLAG(CLIENT_TLS, key_file, "key-file", "FILE", nullptr,
          "private key for --cert-file"),
     SWITCH(CLIENT_TLS, client_cert_auth, "client-cert-auth",
            "authenticate a client as the user in the common name of its "
            "certificate; requires --trusted-ca-file"),
-    FLAG(CLIENT_TLS, trusted_ca_file, "trusted-ca-file", "FILE", NULL,
+    FLAG(CLIENT_TLS, trusted_ca_file, "trusted-ca-file", "FILE", nullptr,
          "require a client certificate that is signed by one of these CAs "
          "(mTLS); see also --client-cert-auth"),
-    FLAG(CLIENT_TLS, client_crl_file, "client-crl-file", "FILE", NULL,
+    FLAG(CLIENT_TLS, client_crl_file, "client-crl-file", "FILE", nullptr,
          "revocation list for client certificates, in PEM or DER format; "
          "reloaded when it changes"),
     FLAG(CLIENT_TLS, client_cert_allowed_cn, "client-cert-allowed-cn", "NAMES",
-         NULL, "common names that are allowed in client certificates"),
+         nullptr, "common names that are allowed in client certificates"),
     FLAG(CLIENT_TLS, client_cert_allowed_hostname,
-         "client-cert-allowed-hostname", "HOSTS", NULL,
+         "client-cert-allowed-hostname", "HOSTS", nullptr,
          "host names and IP addresses allowed in client certificates; at least "
          "one must match"),
     SWITCH(CLIENT_TLS, auto_tls, "auto-tls",
@@ -140,9 +140,9 @@ static const struct flag flags[] = {
          "validity period of the certificate generated by --auto-tls"),
     FLAG(CLIENT_TLS, tls_min_version, "tls-min-version", "TLS1.2|TLS1.3",
          "TLS1.2", "minimum TLS version"),
-    FLAG(CLIENT_TLS, tls_max_version, "tls-max-version", "TLS1.2|TLS1.3", NULL,
+    FLAG(CLIENT_TLS, tls_max_version, "tls-max-version", "TLS1.2|TLS1.3", nullptr,
          "maximum TLS version (default: no limit)"),
-    FLAG(CLIENT_TLS, cipher_suites, "cipher-suites", "NAMES", NULL,
+    FLAG(CLIENT_TLS, cipher_suites, "cipher-suites", "NAMES", nullptr,
          "cipher suites for TLS 1.2, such as "
          "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256 (default: OpenSSL's suites "
          "with forward secrecy)"),
@@ -185,7 +185,7 @@ static const struct flag flags[] = {
     FLAG(AUTH, bcrypt_cost_text, "bcrypt-cost", "N", "10",
          "bcrypt cost for password hashing, from 4 to 31; each increment "
          "doubles the hashing time"),
-    FLAG(AUTH, audit_log, "audit-log", "FILE|log", NULL,
+    FLAG(AUTH, audit_log, "audit-log", "FILE|log", nullptr,
          "log the user, keys and result of each request as JSON, to a file "
          "(reopened on SIGHUP) or to standard error"),
 
@@ -194,7 +194,7 @@ static const struct flag flags[] = {
          "how to interpret --auto-compaction-retention: as a duration "
          "(periodic) or as a number of revisions (revision)"),
     FLAG(STORAGE, auto_compaction_retention, "auto-compaction-retention", "N",
-         NULL,
+         nullptr,
          "how much history to keep: a duration (1h30m; a plain number means "
          "hours), or a number of revisions; 0 disables automatic compaction "
          "(default in periodic mode: at least an hour, see "
@@ -236,7 +236,7 @@ static const struct flag flags[] = {
          "interval between progress notifications for idle watches that "
          "request them"),
 
-    FLAG(RECOVERY, restore_from, "restore-from", "FILE", NULL,
+    FLAG(RECOVERY, restore_from, "restore-from", "FILE", nullptr,
          "create a data directory from a pawl backup or an etcd snapshot, and "
          "exit. FILE may be compressed with gzip, and may be a pipe; - is "
          "standard input"),
@@ -258,10 +258,10 @@ static const struct flag flags[] = {
 
     FLAG(LOGGING, log_level, "log-level", "LEVEL", "info",
          "log level: debug, info, warn or error"),
-    FLAG(LOGGING, log_format, "log-format", "text|json", NULL,
+    FLAG(LOGGING, log_format, "log-format", "text|json", nullptr,
          "log format; json writes each line as an object with level, ts and "
          "msg, and console is an alias for text (default: text)"),
-    FLAG(LOGGING, logger, "logger", "zap|capnslog", NULL,
+    FLAG(LOGGING, logger, "logger", "zap|capnslog", nullptr,
          "for compatibility with etcd: zap changes the default --log-format to "
          "json"),
     FLAG(LOGGING, warning_apply_duration, "warning-apply-duration", "TIME",
@@ -279,7 +279,7 @@ static const struct flag flags[] = {
 
 const struct flag *flags_at(size_t i)
 {
-    return i < ARRAY_LENGTH(flags) ? &flags[i] : NULL;
+    return i < ARRAY_LENGTH(flags) ? &flags[i] : nullptr;
 }
 
 const struct flag *flags_find(const char *name)
@@ -294,7 +294,7 @@ const struct flag *flags_find(const char *name)
             return &flags[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* ---- --help -------------------------------------------------------------- */
@@ -369,9 +369,9 @@ static void print_indented(const char *text)
 
 static void print_flag(const struct flag *f)
 {
-    bool has_value = f->value != NULL;
+    bool has_value = f->value != nullptr;
     bool shows_default =
-        has_value && f->default_value != NULL && f->default_value[0] != '\0';
+        has_value && f->default_value != nullptr && f->default_value[0] != '\0';
     char *text = shows_default ? mem_printf("%s (default: \"%s\")", f->help,
                                             f->default_value)
                                : mem_strdup(f->help);

@@ -32,7 +32,7 @@ void images_exec_tool(int argc, char **argv)
     static const char *const tools[] = {
         "/usr/local/bin/etcdctl", "/usr/local/bin/etcdutl", "/usr/bin/pawlctl"};
 
-    if (argc < 2 || images_own_volume() == NULL) {
+    if (argc < 2 || images_own_volume() == nullptr) {
         return;
     }
     for (size_t i = 0; i < ARRAY_LENGTH(tools); i++) {
@@ -71,8 +71,8 @@ static bool check_no_volume(const struct options *o, const char *path,
  */
 static bool check_working_directory(const struct options *o)
 {
-    char *directory = getcwd(NULL, 0);
-    bool ok = directory == NULL || strcmp(directory, "/") == 0 ||
+    char *directory = getcwd(nullptr, 0);
+    bool ok = directory == nullptr || strcmp(directory, "/") == 0 ||
               strcmp(directory, images_own_volume()) == 0;
 
     if (!ok) {
@@ -101,7 +101,7 @@ bool images_check_volumes(const struct options *o, bool is_default)
     char *in_root, *in_var;
     bool ok;
 
-    if (images_own_volume() == NULL || (!is_default && o->data_dir[0] == '/') ||
+    if (images_own_volume() == nullptr || (!is_default && o->data_dir[0] == '/') ||
         has_member(o)) {
         return true;
     }
@@ -162,7 +162,7 @@ bool images_check_variables(void)
     for (size_t i = 0; i < ARRAY_LENGTH(variables); i++) {
         const char *value = getenv(variables[i].name);
 
-        if (value != NULL && *value != '\0' &&
+        if (value != nullptr && *value != '\0' &&
             variables[i].is_rejected(value)) {
             report_line(LOG_ERROR,
                         "%s is only supported by Bitnami's etcd image; %s",

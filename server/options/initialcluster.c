@@ -49,11 +49,11 @@ static struct member *find_or_add_member(struct options *o, const char *name,
 static bool add_initial_member(struct options *o, const char *text)
 {
     const char *equals = strchr(text, '=');
-    char *address = equals != NULL ? url_address(equals + 1) : NULL;
+    char *address = equals != nullptr ? url_address(equals + 1) : nullptr;
     struct member *m;
 
     /* With join_existing, members may have no name yet. */
-    if (address == NULL || (equals == text && !o->join_existing)) {
+    if (address == nullptr || (equals == text && !o->join_existing)) {
         free(address);
         return report_bad("initial-cluster", text,
                           "expected NAME=http://host:port for each member");
@@ -119,7 +119,7 @@ static void warn_of_unlisted_urls(const struct options *o)
     char **urls = url_list(o->initial_advertise_peer_urls, &n);
 
     for (size_t i = 0; i < n; i++) {
-        if (strstr(o->listen_peer_urls, urls[i]) == NULL &&
+        if (strstr(o->listen_peer_urls, urls[i]) == nullptr &&
             count_url(o, urls[i]) == 0) {
             report_line(LOG_WARN,
                         "--initial-advertise-peer-urls '%s' is not listed in "
@@ -225,7 +225,7 @@ static bool parse_list(struct options *o, bool is_first_start)
 static bool is_single_member(const struct options *o)
 {
     bool lists_others =
-        o->cluster_given && strchr(o->initial_cluster, ',') != NULL;
+        o->cluster_given && strchr(o->initial_cluster, ',') != nullptr;
 
     return !lists_others && !o->join_existing && o->discovery_srv[0] == '\0';
 }
@@ -236,7 +236,7 @@ static bool replace_socket(char **text, size_t start)
 {
     char *old = *text;
 
-    if (url_socket_path(old + start) == NULL || strchr(old, ',') != NULL) {
+    if (url_socket_path(old + start) == nullptr || strchr(old, ',') != nullptr) {
         return false;
     }
     *text = mem_printf("%.*s" URL_OF_ANY_PORT, (int)start, old);
@@ -248,7 +248,7 @@ void initialcluster_replace_peer_sockets(struct options *o)
 {
     /* The only item of --initial-cluster is NAME=URL. */
     const char *equals =
-        o->cluster_given ? strchr(o->initial_cluster, '=') : NULL;
+        o->cluster_given ? strchr(o->initial_cluster, '=') : nullptr;
     bool is_replaced;
 
     if (!is_single_member(o)) {
@@ -256,7 +256,7 @@ void initialcluster_replace_peer_sockets(struct options *o)
     }
     is_replaced = replace_socket(&o->listen_peer_urls, 0);
     is_replaced |= replace_socket(&o->initial_advertise_peer_urls, 0);
-    if (equals != NULL) {
+    if (equals != nullptr) {
         is_replaced |= replace_socket(
             &o->initial_cluster, (size_t)(equals + 1 - o->initial_cluster));
     }
@@ -269,7 +269,7 @@ void initialcluster_replace_peer_sockets(struct options *o)
 
 bool initialcluster_parse(struct options *o)
 {
-    bool is_first_start = o->restore_from != NULL || !has_started_before(o);
+    bool is_first_start = o->restore_from != nullptr || !has_started_before(o);
 
     return complete_list(o, is_first_start) && parse_list(o, is_first_start);
 }
@@ -290,7 +290,7 @@ void initialcluster_release(struct options *o)
                       o->initial_members[i].n_peer_urls);
     }
     free(o->initial_members);
-    o->initial_members = NULL;
+    o->initial_members = nullptr;
     o->n_initial_members = 0;
 }
 
@@ -301,7 +301,7 @@ bool initialcluster_have_own_urls(const struct options *o)
     const struct member *self = members_find(&all, o->member_id);
     size_t n;
     char **urls = url_list(o->initial_advertise_peer_urls, &n);
-    bool is_same = self != NULL && self->n_peer_urls == n;
+    bool is_same = self != nullptr && self->n_peer_urls == n;
 
     for (size_t i = 0; is_same && i < n; i++) {
         is_same = member_has_url(self, urls[i]);

@@ -35,7 +35,7 @@ static void set(struct options *o, const struct flag *f, const char *value)
     char **p = field(o, f);
 
     free(*p);
-    *p = *value != '\0' ? mem_strdup(value) : NULL;
+    *p = *value != '\0' ? mem_strdup(value) : nullptr;
 }
 
 /* Handle an etcd flag that has no effect, or is rejected. */
@@ -66,7 +66,7 @@ static bool take_etcd_flag(const struct etcd_flag *f, const char *name,
 
 static bool is_known(const char *name)
 {
-    return flags_find(name) != NULL || etcd_flag_find(name) != NULL;
+    return flags_find(name) != nullptr || etcd_flag_find(name) != nullptr;
 }
 
 static const char *nearer(const char *name, const char *a, const char *b)
@@ -79,10 +79,10 @@ static const char *nearest_flag(const char *name)
 {
     const char *nearest = flags_at(0)->name;
 
-    for (size_t i = 1; flags_at(i) != NULL; i++) {
+    for (size_t i = 1; flags_at(i) != nullptr; i++) {
         nearest = nearer(name, nearest, flags_at(i)->name);
     }
-    for (size_t i = 0; etcd_flag_name(i) != NULL; i++) {
+    for (size_t i = 0; etcd_flag_name(i) != nullptr; i++) {
         nearest = nearer(name, nearest, etcd_flag_name(i));
     }
     return nearest;
@@ -105,10 +105,10 @@ static bool report_unknown_flag(const char *name)
  * would not use the password, but would log and publish it. */
 static bool has_password(const char *value)
 {
-    for (const char *c = value; (c = strstr(c, "://")) != NULL; c += 3) {
+    for (const char *c = value; (c = strstr(c, "://")) != nullptr; c += 3) {
         const char *at = memchr(c + 3, '@', strcspn(c + 3, "/,"));
 
-        if (at != NULL && memchr(c + 3, ':', (size_t)(at - c - 3)) != NULL) {
+        if (at != nullptr && memchr(c + 3, ':', (size_t)(at - c - 3)) != nullptr) {
             return true;
         }
     }
@@ -124,11 +124,11 @@ static bool take(struct options *o, const char *name, const char *value)
     if (has_password(value)) {
         return report_bad(name, "...", "a URL must not contain a password");
     }
-    if (f != NULL) {
+    if (f != nullptr) {
         set(o, f, value);
         return true;
     }
-    return other != NULL ? take_etcd_flag(other, name, value)
+    return other != nullptr ? take_etcd_flag(other, name, value)
                          : report_unknown_flag(name);
 }
 
@@ -165,7 +165,7 @@ static char *flag_of_variable(const char *variable, const char *prefix)
     char *name;
 
     if (strncmp(variable, prefix, skip) != 0) {
-        return NULL;
+        return nullptr;
     }
     name =
         mem_printf("%.*s", (int)strcspn(variable + skip, "="), variable + skip);
@@ -210,11 +210,11 @@ static bool read_environment(struct options *o, const char *prefix)
 {
     bool ok = true;
 
-    for (char **v = environ; *v != NULL; v++) {
+    for (char **v = environ; *v != nullptr; v++) {
         const char *value = strchr(*v, '=');
         char *name = flag_of_variable(*v, prefix);
 
-        if (name != NULL && value != NULL && value[1] != '\0') {
+        if (name != nullptr && value != nullptr && value[1] != '\0') {
             if (is_known(name)) {
                 ok = take(o, name, value + 1) && ok;
             } else if (!unknown_is_kubernetes_variable(name, value + 1)) {
@@ -231,14 +231,14 @@ static bool is_switch(const char *name)
     const struct flag *f = flags_find(name);
     const struct etcd_flag *other = etcd_flag_find(name);
 
-    return f != NULL ? f->value == NULL : other != NULL && other->is_switch;
+    return f != nullptr ? f->value == nullptr : other != nullptr && other->is_switch;
 }
 
 static const char *file_name(const char *path)
 {
     const char *slash = strrchr(path, '/');
 
-    return slash != NULL ? slash + 1 : path;
+    return slash != nullptr ? slash + 1 : path;
 }
 
 /*
@@ -277,7 +277,7 @@ static enum options_result read_flags(struct options *o, int argc, char **argv)
         const char *text = argv[i];
         size_t dashes = strspn(text, "-");
         const char *equals = strchr(text, '=');
-        const char *value = equals != NULL ? equals + 1 : NULL;
+        const char *value = equals != nullptr ? equals + 1 : nullptr;
         char *name;
         bool ok;
 
@@ -304,19 +304,19 @@ static enum options_result read_flags(struct options *o, int argc, char **argv)
             print_version(argv[first - 1]);
             return OPTIONS_DONE;
         }
-        if (value == NULL && is_switch(name)) {
+        if (value == nullptr && is_switch(name)) {
             value = "true";
-        } else if (value == NULL && i + 1 < argc) {
+        } else if (value == nullptr && i + 1 < argc) {
             value = argv[++i];
         }
         /* Without its file, a restore would become the start of a member. */
         if (strcmp(name, "restore-from") == 0) {
             o->is_restore = true;
-            value = value != NULL && value[0] != '\0' ? value : NULL;
+            value = value != nullptr && value[0] != '\0' ? value : nullptr;
         }
         if (!is_known(name)) {
             ok = report_unknown_flag(name);
-        } else if (value == NULL) {
+        } else if (value == nullptr) {
             ok = report_bad(name, "", "requires a value");
         } else {
             ok = take(o, name, value);
@@ -329,7 +329,7 @@ static enum options_result read_flags(struct options *o, int argc, char **argv)
 
 static void set_default(char **p, char *value)
 {
-    if (*p == NULL) {
+    if (*p == nullptr) {
         *p = value;
     } else {
         free(value);
@@ -338,16 +338,16 @@ static void set_default(char **p, char *value)
 
 static void fill_defaults(struct options *o)
 {
-    o->cluster_given = o->initial_cluster != NULL;
-    o->peer_urls_given = o->initial_advertise_peer_urls != NULL;
-    for (size_t i = 0; flags_at(i) != NULL; i++) {
+    o->cluster_given = o->initial_cluster != nullptr;
+    o->peer_urls_given = o->initial_advertise_peer_urls != nullptr;
+    for (size_t i = 0; flags_at(i) != nullptr; i++) {
         const struct flag *f = flags_at(i);
 
-        if (f->default_value != NULL && *field(o, f) == NULL) {
+        if (f->default_value != nullptr && *field(o, f) == nullptr) {
             *field(o, f) = mem_strdup(f->default_value);
         }
     }
-    set_default(&o->data_dir, images_own_volume() != NULL
+    set_default(&o->data_dir, images_own_volume() != nullptr
                                   ? mem_strdup(images_own_volume())
                                   : mem_printf("%s.pawl", o->name));
     o->member_dir = options_member_dir(o->data_dir);
@@ -437,8 +437,8 @@ static bool take_key(void *context, const char *section, const char *name,
         ok = report_unknown(
             text, nearest_flag(name),
             unknown_is_about_security(name) || is_misspelled_protection(name) ||
-                (section != NULL && unknown_is_about_security(section)));
-    } else if (value == NULL) {
+                (section != nullptr && unknown_is_about_security(section)));
+    } else if (value == nullptr) {
         return report_bad(name, "...",
                           "expected a string, a number or a list of them");
     } else {
@@ -475,19 +475,19 @@ static bool read_config_file(struct options *o)
 
     *o = (struct options){.is_restore = given.is_restore};
     ok = configfile_read(given.config_file, take_key, o);
-    for (size_t i = 0; ok && flags_at(i) != NULL; i++) {
+    for (size_t i = 0; ok && flags_at(i) != nullptr; i++) {
         const struct flag *f = flags_at(i);
         const char *value = *field(&given, f);
         const char *used =
-            *field(o, f) != NULL ? *field(o, f) : f->default_value;
+            *field(o, f) != nullptr ? *field(o, f) : f->default_value;
 
-        if (value != NULL && value != given.config_file &&
-            (used == NULL || strcmp(value, used) != 0)) {
+        if (value != nullptr && value != given.config_file &&
+            (used == nullptr || strcmp(value, used) != 0)) {
             ok = ignore_flag(f, value);
         }
     }
     /* Keep --log-format for the error message. */
-    if (!ok && given.log_format != NULL) {
+    if (!ok && given.log_format != nullptr) {
         set_default(&o->log_format, mem_strdup(given.log_format));
     }
     options_release(&given);
@@ -504,7 +504,7 @@ static enum options_result read_all(struct options *o, int argc, char **argv)
     ok = read_environment(o, "PAWL_") && ok;
     result = read_flags(o, argc, argv);
     if (result != OPTIONS_DONE) {
-        ok = (o->config_file != NULL ? read_config_file(o)
+        ok = (o->config_file != nullptr ? read_config_file(o)
                                      : images_check_no_config_file()) &&
              ok;
     }
@@ -513,9 +513,9 @@ static enum options_result read_all(struct options *o, int argc, char **argv)
 
 static bool choose_log_format(const struct options *o)
 {
-    const char *logger = o->logger != NULL ? o->logger : "capnslog";
+    const char *logger = o->logger != nullptr ? o->logger : "capnslog";
     bool is_zap = strcmp(logger, "zap") == 0;
-    const char *format = o->log_format != NULL ? o->log_format
+    const char *format = o->log_format != nullptr ? o->log_format
                          : is_zap              ? "json"
                                                : "text";
 
@@ -538,13 +538,13 @@ enum options_result options_parse(struct options *o, int argc, char **argv)
     result = read_all(o, argc, argv);
     result = choose_log_format(o) ? result : OPTIONS_BAD;
     report_release();
-    o->is_restore |= o->restore_from != NULL;
-    has_data_dir = o->data_dir != NULL;
+    o->is_restore |= o->restore_from != nullptr;
+    has_data_dir = o->data_dir != nullptr;
     fill_defaults(o);
     if (result != OPTIONS_RUN) {
         return result;
     }
-    if (!has_data_dir && o->restore_from == NULL &&
+    if (!has_data_dir && o->restore_from == nullptr &&
         !choose_default_data_dir(o)) {
         return OPTIONS_BAD;
     }
@@ -555,7 +555,7 @@ enum options_result options_parse(struct options *o, int argc, char **argv)
 
 void options_release(struct options *o)
 {
-    for (size_t i = 0; flags_at(i) != NULL; i++) {
+    for (size_t i = 0; flags_at(i) != nullptr; i++) {
         free(*field(o, flags_at(i)));
     }
     free(o->member_dir);

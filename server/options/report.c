@@ -79,7 +79,7 @@ void report_release(void)
         write_line(held.lines[i]);
     }
     free(held.lines);
-    held.lines = NULL;
+    held.lines = nullptr;
     held.n = 0;
     held.is_on = false;
 }

@@ -27,7 +27,7 @@ static bool is_on(const char *value)
 static bool has_tls_url(const char *urls)
 {
     size_t n;
-    char **list = url_list(urls != NULL ? urls : "", &n);
+    char **list = url_list(urls != nullptr ? urls : "", &n);
     bool found = false;
 
     for (size_t i = 0; i < n; i++) {
@@ -107,7 +107,7 @@ static bool check_clear_text(const struct options *o, const char *flag,
                              const char *urls)
 {
     size_t n;
-    char **list = url_list(urls != NULL ? urls : "", &n);
+    char **list = url_list(urls != nullptr ? urls : "", &n);
     bool has_https = has_tls_url(o->listen_client_urls) ||
                      has_tls_url(o->listen_client_http_urls);
     bool ok = true;
@@ -218,7 +218,7 @@ static bool create_certificate(const struct options *o, struct cert *out,
     (void)parse_years(o, &years);
     request.hosts = (const char *const *)hosts;
     request.valid_s = (int64_t)years * YEAR_S;
-    ok = cert_create(&request, NULL, out, error);
+    ok = cert_create(&request, nullptr, out, error);
     url_list_free(hosts, request.n_hosts);
     url_list_free(urls, n);
     free(all);
@@ -228,7 +228,7 @@ static bool create_certificate(const struct options *o, struct cert *out,
 static void on_reload(void *context, const char *error)
 {
     (void)context;
-    if (error == NULL) {
+    if (error == nullptr) {
         log_line(LOG_INFO, "reloaded the certificates for the client port; new "
                            "connections will use them");
     } else {
@@ -243,7 +243,7 @@ struct tls *tlsoptions_load(const struct options *o)
 {
     struct tls_config config = {.on_reload = on_reload};
     struct cert own = {};
-    char *error = NULL;
+    char *error = nullptr;
     struct tls *tls;
 
     if (!uses_https(o)) {
@@ -252,7 +252,7 @@ struct tls *tlsoptions_load(const struct options *o)
                      "--%s has no effect: no client URL begins with https://",
                      text_is_set(o->cert_file) ? "cert-file" : "auto-tls");
         }
-        return NULL;
+        return nullptr;
     }
     (void)parse_version("", o->tls_min_version, &config.min_version);
     (void)parse_version("", o->tls_max_version, &config.max_version);
@@ -271,8 +271,8 @@ struct tls *tlsoptions_load(const struct options *o)
         config.cert = own.certificate;
         config.key = own.key;
     }
-    tls = error == NULL ? tls_context_new(&config, &error) : NULL;
-    if (tls == NULL) {
+    tls = error == nullptr ? tls_context_new(&config, &error) : nullptr;
+    if (tls == nullptr) {
         log_die("cannot set up TLS on the client port: %s", error);
     }
     cert_release(&own);

@@ -22,7 +22,7 @@ bool unknown_is_about_security(const char *name)
         "ssl",   "transport-", "tls",      "whitelist"};
 
     for (size_t i = 0; i < ARRAY_LENGTH(words); i++) {
-        if (strcasestr(name, words[i]) != NULL) {
+        if (strcasestr(name, words[i]) != nullptr) {
             return true;
         }
     }
@@ -34,5 +34,5 @@ bool unknown_is_kubernetes_variable(const char *name, const char *value)
     return fnmatch("*service-host", name, 0) == 0 ||
            fnmatch("*service-port*", name, 0) == 0 ||
            fnmatch("*port-[0-9]*-*p*", name, 0) == 0 || /* tcp, udp, sctp */
-           (fnmatch("*port", name, 0) == 0 && strstr(value, "://") != NULL);
+           (fnmatch("*port", name, 0) == 0 && strstr(value, "://") != nullptr);
 }

@@ -164,7 +164,7 @@ static bool parse_retention(struct options *o)
     double ms = HOUR_MS;
 
     if (strcmp(o->auto_compaction_mode, "revision") == 0) {
-        if (text != NULL &&
+        if (text != nullptr &&
             (!gonumber_parse(text, &revisions) || revisions > INT64_MAX)) {
             return report_bad(name, text, "expected a number of revisions");
         }
@@ -175,7 +175,7 @@ static bool parse_retention(struct options *o)
         return report_bad("auto-compaction-mode", o->auto_compaction_mode,
                           "expected periodic or revision");
     }
-    if (text == NULL) {
+    if (text == nullptr) {
         o->compact_keep_revisions = RETENTION_REVISIONS_DEFAULT;
     } else if (!duration_parse(text, HOUR_MS, &ms) || ms > RETENTION_MS_MAX) {
         return report_bad(name, text, "expected a duration such as 90m or 24h");
@@ -281,7 +281,7 @@ static bool parse_auth(struct options *o)
     }
     o->auth_token_ttl_s = ttl_s;
     t = tokens_new(o->auth_token, ttl_s, 0, error, sizeof(error));
-    if (t != NULL) {
+    if (t != nullptr) {
         tokens_free(t);
         return true;
     }
@@ -294,11 +294,11 @@ static bool check_url(const char *flag, const char *url, enum url_use use)
 {
     char *address =
         use == FOR_CLIENTS ? url_client_address(url) : url_address(url);
-    bool ok = address != NULL;
+    bool ok = address != nullptr;
     const char *why =
         "expected URLs of the form http://host:port, separated by commas";
 
-    if (url_socket_path(url) != NULL) {
+    if (url_socket_path(url) != nullptr) {
         why = use == FOR_CLIENTS
                   ? "a Unix socket requires " URL_PATH_RULE
                   : "a Unix socket can be a peer URL only in a single-member "
@@ -341,7 +341,7 @@ static bool check_urls(const char *flag, char **urls, enum url_use use)
 /* The same for a flag that may be absent or empty. */
 static bool check_more_urls(const char *flag, char **urls)
 {
-    return *urls == NULL || **urls == '\0' ||
+    return *urls == nullptr || **urls == '\0' ||
            check_urls(flag, urls, FOR_CLIENTS);
 }
 
@@ -355,7 +355,7 @@ static void add_ports(struct port **ports, size_t *n_ports, const char *flag,
                       const char *urls)
 {
     size_t n;
-    char **list = url_list(urls != NULL ? urls : "", &n);
+    char **list = url_list(urls != nullptr ? urls : "", &n);
 
     for (size_t i = 0; i < n; i++) {
         struct port p = {flag, mem_strdup(list[i]),
@@ -381,8 +381,8 @@ static bool is_same_port(const char *a, const char *b)
     const char *path_a = url_socket_path(a), *path_b = url_socket_path(b);
     const char *port = strrchr(a, ':');
 
-    if (path_a != NULL || path_b != NULL) {
-        return path_a != NULL && path_b != NULL && strcmp(path_a, path_b) == 0;
+    if (path_a != nullptr || path_b != nullptr) {
+        return path_a != nullptr && path_b != nullptr && strcmp(path_a, path_b) == 0;
     }
     return strcmp(port, strrchr(b, ':')) == 0 && strcmp(port, ":0") != 0 &&
            (strcasecmp(a, b) == 0 || is_wildcard(a) || is_wildcard(b));
@@ -406,7 +406,7 @@ static bool report_same_port(const struct port *p, const struct port *other)
  */
 static bool check_ports_differ(const struct options *o)
 {
-    struct port *ports = NULL;
+    struct port *ports = nullptr;
     size_t n = 0;
     bool ok = true;
 
@@ -436,7 +436,7 @@ static bool check_ports_differ(const struct options *o)
 static bool check_name(const char *name)
 {
     return (name[0] != '\0' && utf8_is_plain_text(name) &&
-            strpbrk(name, ",=") == NULL) ||
+            strpbrk(name, ",=") == nullptr) ||
            report_bad(
                "name", name,
                "expected a UTF-8 name without ',', '=' or control characters");
@@ -457,14 +457,14 @@ static bool check_data_dir(const struct options *o)
     if (files_exist(o->member_dir)) {
         return true;
     }
-    if (strchr("\"'~$ ", path[0]) != NULL || text_begins_with(path, "file:") ||
-        strchr(" \t\r\n", path[strlen(path) - 1]) != NULL) {
+    if (strchr("\"'~$ ", path[0]) != nullptr || text_begins_with(path, "file:") ||
+        strchr(" \t\r\n", path[strlen(path) - 1]) != nullptr) {
         return report_bad(
             "data-dir", path,
             "expected a plain path, without quotes or white space around it, "
             "and without a leading ~, $ or file:");
     }
-    if ((path[0] != '/' && getcwd(cwd, sizeof(cwd)) == NULL) ||
+    if ((path[0] != '/' && getcwd(cwd, sizeof(cwd)) == nullptr) ||
         strlen(cwd) + strlen(path) > DATA_DIR_BYTES_MAX) {
         return report_bad("data-dir", path,
                           "the absolute path must have at most 400 bytes");
@@ -483,12 +483,12 @@ static bool check_restore(const struct options *o)
                           "requires a --bump-revision of at least 1");
     }
     if (o->keeps_revisions &&
-        (o->restore_from == NULL || o->revision_step != 0)) {
+        (o->restore_from == nullptr || o->revision_step != 0)) {
         return report_bad(
             "keep-revisions", o->keep_revisions,
             "requires --restore-from, and cannot be used with --bump-revision");
     }
-    if (o->restore_from == NULL) {
+    if (o->restore_from == nullptr) {
         return o->revision_step == 0 ||
                report_bad("bump-revision", o->bump_revision,
                           "requires --restore-from");

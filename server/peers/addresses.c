@@ -51,7 +51,7 @@ struct addressfile *addressfile_new(const char *member_dir,
 
 void addressfile_free(struct addressfile *f)
 {
-    if (f != NULL) {
+    if (f != nullptr) {
         free(f->text);
         free(f->path);
         free(f);
@@ -78,12 +78,12 @@ static void written(void *context)
     struct addressfile *f = context;
 
     free(f->text);
-    f->text = NULL;
+    f->text = nullptr;
 }
 
 void addressfile_update(struct addressfile *f, struct statethread *t)
 {
-    if (f->text == NULL && dns_cache_version(f->names) != f->version) {
+    if (f->text == nullptr && dns_cache_version(f->names) != f->version) {
         f->version = dns_cache_version(f->names);
         f->text = dns_cache_format(f->names);
         statethread_call(t, write_text, written, f);

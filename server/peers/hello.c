@@ -29,7 +29,7 @@ static const char *listed_address(const struct peers *p, raft_id id)
 {
     const struct link *k = peers_find_link(p, id);
 
-    return k != NULL && k->kind == LINK_MEMBER ? k->listed_address : NULL;
+    return k != nullptr && k->kind == LINK_MEMBER ? k->listed_address : nullptr;
 }
 
 /*
@@ -48,7 +48,7 @@ static void add_identity_fields(const struct peers *p, raft_id to,
     /* The revision is 1 until a key is written. */
     h->has_data = kv_revision(applier_kv(node_applier(p->node))) > 1;
     /* A member without a key has never run, so its address may be a mistake. */
-    if (address != NULL && peers_key_of(p, to).size > 0) {
+    if (address != nullptr && peers_key_of(p, to).size > 0) {
         h->to_address = (char *)address; /* the string is not modified */
     }
 }
@@ -116,7 +116,7 @@ static enum status check_key(const struct peers *p,
 enum status peers_check_hello(const struct peers *p, const struct rpc_call *c,
                               const Pawl__Peer__V1__Hello *h)
 {
-    if (h == NULL) {
+    if (h == nullptr) {
         return ST_MISSING_PEER_HELLO;
     }
     if (h->cluster != p->config.cluster_id) {
@@ -167,7 +167,7 @@ const char *peers_rejection_text(const struct link *k, enum status fault,
     return arena_printf(
         arena, "%s: connected from %s, peer URL %s", status_text(fault),
         rpc_call_peer(LIST_FIRST(&k->inbounds)->call),
-        k->hello_address != NULL ? k->hello_address : k->address);
+        k->hello_address != nullptr ? k->hello_address : k->address);
 }
 
 void peers_check_duplicate(struct link *k, enum status why)
@@ -190,7 +190,7 @@ void peers_check_duplicate(struct link *k, enum status why)
     k->duplicate_last_ms = now_ms;
     if (now_ms - k->duplicate_since_ms >=
             deadline_scaled_ms(PEERS_DUPLICATE_MS, c->election_ms) &&
-        c->on_rejected != NULL) {
+        c->on_rejected != nullptr) {
         c->on_rejected(c->context, PEERS_DUPLICATE_MEMBER);
     }
 }

@@ -24,16 +24,16 @@ static const char *const names[] = {"peerkey", "peerkey.copy"};
 static EVP_PKEY *key_of(const uint8_t secret[32])
 {
     EVP_PKEY *key =
-        EVP_PKEY_new_raw_private_key(EVP_PKEY_ED25519, NULL, secret, 32);
+        EVP_PKEY_new_raw_private_key(EVP_PKEY_ED25519, nullptr, secret, 32);
 
-    ASSERT(key != NULL);
+    ASSERT(key != nullptr);
     return key;
 }
 
 static void set_secret(struct peer_key *k, const uint64_t numbers[N_NUMBERS])
 {
     EVP_PKEY *key;
-    unsigned char *encoded = NULL;
+    unsigned char *encoded = nullptr;
     int size;
 
     for (size_t i = 0; i < N_NUMBERS; i++) {
@@ -120,7 +120,7 @@ static void set_name(X509 *cert, int (*set)(X509 *cert, const X509_NAME *name),
 {
     X509_NAME *name = X509_NAME_new();
 
-    ASSERT(name != NULL);
+    ASSERT(name != nullptr);
     ASSERT(X509_NAME_add_entry_by_txt(name, "CN", MBSTRING_ASC,
                                       (const unsigned char *)text, -1, -1,
                                       0) == 1);
@@ -135,11 +135,11 @@ static char *sign(const char *subject, EVP_PKEY *key, const char *issuer,
 {
     X509 *cert = X509_new();
     X509_EXTENSION *kind =
-        X509V3_EXT_conf_nid(NULL, NULL, NID_basic_constraints,
+        X509V3_EXT_conf_nid(nullptr, nullptr, NID_basic_constraints,
                             is_ca ? "critical,CA:TRUE" : "critical,CA:FALSE");
     char *text;
 
-    ASSERT(cert != NULL && kind != NULL);
+    ASSERT(cert != nullptr && kind != nullptr);
     set_name(cert, X509_set_subject_name, subject);
     set_name(cert, X509_set_issuer_name, issuer);
     ASSERT(X509_set_version(cert, X509_VERSION_3) == 1 &&
@@ -150,9 +150,9 @@ static char *sign(const char *subject, EVP_PKEY *key, const char *issuer,
                                      "99991231235959Z") == 1 &&
            X509_set_pubkey(cert, key) == 1 &&
            X509_add_ext(cert, kind, -1) == 1 &&
-           X509_sign(cert, issuer_key, NULL) > 0);
+           X509_sign(cert, issuer_key, nullptr) > 0);
     text = cert_pem_of_certificate(cert);
-    ASSERT(text != NULL);
+    ASSERT(text != nullptr);
     X509_EXTENSION_free(kind);
     X509_free(cert);
     return text;
@@ -166,7 +166,7 @@ static EVP_PKEY *key_of_secret(const char *cluster_secret)
 
     ASSERT(HMAC(EVP_sha256(), cluster_secret, (int)strlen(cluster_secret),
                 (const unsigned char *)purpose, sizeof(purpose) - 1, seed,
-                NULL) != NULL);
+                nullptr) != nullptr);
     key = key_of(seed);
     OPENSSL_cleanse(seed, sizeof(seed));
     return key;
@@ -179,9 +179,9 @@ void peer_key_certify(const struct peer_key *k, const char *cluster_secret,
     EVP_PKEY *key = key_of(k->secret);
 
     *private_key = cert_pem_of_key(key);
-    ASSERT(*private_key != NULL);
-    *ca = NULL;
-    if (cluster_secret == NULL) {
+    ASSERT(*private_key != nullptr);
+    *ca = nullptr;
+    if (cluster_secret == nullptr) {
         *certificate = sign(member, key, member, key, false);
     } else {
         EVP_PKEY *ca_key = key_of_secret(cluster_secret);

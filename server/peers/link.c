@@ -88,7 +88,7 @@ struct rpc_channel *peers_open_channel(const struct peers *p, raft_id id)
 {
     const struct link *k = peers_find_link(p, id);
 
-    return k != NULL ? open_channel(k) : NULL;
+    return k != nullptr ? open_channel(k) : nullptr;
 }
 
 /* ---- streams ------------------------------------------------------------- */
@@ -116,7 +116,7 @@ static bool is_expected_server(const struct peer_stream *s)
 static void report_rejection(const struct peers_config *c, enum status why)
 {
     if ((why == ST_MEMBER_REMOVED || why == ST_MEMBER_KEY_MISMATCH) &&
-        c->on_rejected != NULL) {
+        c->on_rejected != nullptr) {
         c->on_rejected(c->context, why == ST_MEMBER_REMOVED ? PEERS_REMOVED
                                                             : PEERS_LOST_DATA);
     }
@@ -159,10 +159,10 @@ static void stream_closed(struct peer_stream *s, enum grpc_code code,
     }
     if (s == &s->link->raft && code != GRPC_CANCELLED) {
         snprintf(s->link->failure, sizeof(s->link->failure), "%s",
-                 text != NULL && text[0] != '\0' ? text
+                 text != nullptr && text[0] != '\0' ? text
                                                  : grpc_code_name((int)code));
     }
-    s->call = NULL;
+    s->call = nullptr;
     s->hello_sent = false;
     s->no_answer = !s->up;
     if (rejected) {
@@ -174,7 +174,7 @@ static void stream_closed(struct peer_stream *s, enum grpc_code code,
         log_line(LOG_WARN, "connection %sto member %s at %s failed: %s: %s",
                  lost && s == &s->link->appends ? "for log replication " : "",
                  link_label(s->link).text, s->link->address,
-                 grpc_code_name((int)code), text != NULL ? text : "");
+                 grpc_code_name((int)code), text != nullptr ? text : "");
     }
     s->up = false;
     s->rejected = code == GRPC_FAILED_PRECONDITION;
@@ -190,7 +190,7 @@ static void stream_closed(struct peer_stream *s, enum grpc_code code,
  */
 static void unsent(const struct peers *p, uint64_t request, raft_term term)
 {
-    if (p->node != NULL) {
+    if (p->node != nullptr) {
         node_on_forward_unsent(p->node, request, term);
     }
 }
@@ -259,7 +259,7 @@ static void on_stream_close(struct rpc_call *c, enum grpc_code code,
         log_other_key(s->link);
     }
     stream_closed(s, code, text, trusted_rejection(s, rpc_call_status(c)));
-    if (!was_up && s->batch != NULL) {
+    if (!was_up && s->batch != nullptr) {
         return_unsent(s);
     }
     if (was_up && code == GRPC_UNAVAILABLE) {
@@ -272,7 +272,7 @@ static enum status find_fault(const struct peer_stream *s,
 {
     struct link *k = s->link;
 
-    if (h == NULL) {
+    if (h == nullptr) {
         return s->up ? ST_OK : ST_MISSING_PEER_HELLO;
     }
     if (h->cluster != k->peers->config.cluster_id) {
@@ -299,9 +299,9 @@ static bool check_answer(struct rpc_call *c, const Pawl__Peer__V1__Hello *h)
     uint8_t key[PEER_KEY_BYTES];
 
     record_server(s);
-    if (fault == ST_OK && h != NULL) {
+    if (fault == ST_OK && h != nullptr) {
         peers_remember(k->peers, h,
-                       rpc_channel_peer_key(s->channel, key) ? key : NULL);
+                       rpc_channel_peer_key(s->channel, key) ? key : nullptr);
         peers_expect_keys(k->peers, h->members, h->n_members);
     }
     if (fault == ST_OK) {
@@ -385,14 +385,14 @@ static struct rpc_call *stream_get_call(struct peer_stream *s,
     size_t bytes_max = s->link->peers->config.queued_bytes_max;
     uint64_t now_ms = clock_ms();
 
-    if (s->call == NULL && now_ms - s->opened_ms >= RECONNECT_MS) {
+    if (s->call == nullptr && now_ms - s->opened_ms >= RECONNECT_MS) {
         s->opened_ms = now_ms;
-        s->call = rpc_call_start(s->channel, s->path, s->answer, NULL, 0, 0,
+        s->call = rpc_call_start(s->channel, s->path, s->answer, nullptr, 0, 0,
                                  events, s);
     }
-    if (s->call != NULL && rpc_call_queued(s->call) >
+    if (s->call != nullptr && rpc_call_queued(s->call) >
                                (bytes_max > 0 ? bytes_max : QUEUED_BYTES_MAX)) {
-        return NULL;
+        return nullptr;
     }
     return s->call;
 }
@@ -431,8 +431,8 @@ static void close_streams(struct link *k)
     rpc_channel_free(k->appends.channel);
     rpc_channel_free(k->forward.channel);
     rpc_channel_free(k->lease.channel);
-    ASSERT(k->raft.call == NULL && k->appends.call == NULL);
-    ASSERT(k->forward.call == NULL && k->lease.call == NULL);
+    ASSERT(k->raft.call == nullptr && k->appends.call == nullptr);
+    ASSERT(k->forward.call == nullptr && k->lease.call == nullptr);
     free(k->address);
 }
 
@@ -444,7 +444,7 @@ void link_set_address(struct link *k, const char *address)
 
 static void stream_reconnect(struct peer_stream *s)
 {
-    if (s->rejected && s->call == NULL) {
+    if (s->rejected && s->call == nullptr) {
         rpc_channel_free(s->channel);
         stream_init(s, s->link, s->path, s->answer);
     }
@@ -485,12 +485,12 @@ struct link *link_new(struct peers *p, raft_id id, const char *address)
 
 void inbound_leave(struct inbound *in)
 {
-    if (in->link != NULL) {
+    if (in->link != nullptr) {
         if (in->link->forward_inbound == in->call) {
-            in->link->forward_inbound = NULL;
+            in->link->forward_inbound = nullptr;
         }
         LIST_REMOVE(in, entry);
-        in->link = NULL;
+        in->link = nullptr;
     }
 }
 
@@ -499,7 +499,7 @@ void link_end_inbounds(struct link *k, enum status why)
     struct inbound *in;
 
     ASSERT(why != ST_OK);
-    while ((in = LIST_FIRST(&k->inbounds)) != NULL) {
+    while ((in = LIST_FIRST(&k->inbounds)) != nullptr) {
         struct rpc_call *call = in->call;
 
         inbound_leave(in);
@@ -541,7 +541,7 @@ static void send_messages(struct link *k, struct rpc_call *call,
         total += 1 + pack_varint(length, size) + size;
     }
     out = rpc_call_reserve(call, total);
-    for (size_t i = 0; out != NULL && i < n; i++) {
+    for (size_t i = 0; out != nullptr && i < n; i++) {
         size_t size = raft_message_size(messages[i]);
 
         *out++ = TAG_MESSAGES;
@@ -567,18 +567,18 @@ static void send_batch(struct peer_stream *s,
     bool may_use = !is_for_appends || k->raft.up || s->up;
     const struct rpc_call_events *events =
         is_for_appends ? &appends_events : &raft_events;
-    struct rpc_call *call = may_use ? stream_get_call(s, events) : NULL;
+    struct rpc_call *call = may_use ? stream_get_call(s, events) : nullptr;
     Pawl__Peer__V1__RaftBatch batch = PAWL__PEER__V1__RAFT_BATCH__INIT;
     Pawl__Peer__V1__Hello hello;
 
     ASSERT(is_for_appends || s == &k->raft);
-    if (call != NULL && !s->hello_sent) {
+    if (call != nullptr && !s->hello_sent) {
         peers_hello(k->peers, k->id, &hello);
         batch.hello = &hello;
         s->hello_sent = true;
         rpc_call_send(call, &batch.base);
     }
-    if (call != NULL && s->up && n > 0) {
+    if (call != nullptr && s->up && n > 0) {
         send_messages(k, call, messages, n);
     } else {
         k->n_unsent += n;
@@ -589,12 +589,12 @@ void link_connect(struct link *k, uint64_t retry_delay_ms)
 {
     uint64_t now_ms = clock_ms();
 
-    if (k->raft.call == NULL && now_ms - k->raft.opened_ms >= retry_delay_ms) {
-        send_batch(&k->raft, NULL, 0);
+    if (k->raft.call == nullptr && now_ms - k->raft.opened_ms >= retry_delay_ms) {
+        send_batch(&k->raft, nullptr, 0);
     }
-    if (k->appends.call == NULL &&
+    if (k->appends.call == nullptr &&
         now_ms - k->appends.opened_ms >= retry_delay_ms) {
-        send_batch(&k->appends, NULL, 0);
+        send_batch(&k->appends, nullptr, 0);
     }
 }
 
@@ -708,7 +708,7 @@ static ProtobufCBinaryData *payload_of(Pawl__Peer__V1__Forward *item)
     case PAWL__PEER__V1__FORWARD__WHAT_REPORT:
         return &item->report;
     default:
-        return NULL;
+        return nullptr;
     }
 }
 
@@ -722,14 +722,14 @@ void peers_forward(void *context, raft_id to,
     ProtobufCBinaryData *payload;
 
     ASSERT(to != p->config.self);
-    if (k == NULL) {
+    if (k == nullptr) {
         unsent(p, item->request, item->term);
         return;
     }
     batch = is_for_lease(item) ? &k->lease_forwards : &k->forwards;
     copy = arena_copy(&batch->arena, item, sizeof(*item));
     payload = payload_of(copy);
-    if (payload != NULL) {
+    if (payload != nullptr) {
         payload->data = arena_copy(&batch->arena, payload->data, payload->len);
     }
     ARRAY_PUSH(batch->items, batch->n, batch->capacity, copy);
@@ -760,7 +760,7 @@ void peers_forward_reply(void *context, raft_id to,
     struct peers *p = context;
     struct link *k = peers_find_link(p, to);
 
-    if (k != NULL && k->forward_inbound != NULL) {
+    if (k != nullptr && k->forward_inbound != nullptr) {
         void *copy = arena_copy(&k->replies.arena, item, sizeof(*item));
 
         ARRAY_PUSH(k->replies.items, k->replies.n, k->replies.capacity, copy);
@@ -783,7 +783,7 @@ static void send_forwards(struct rpc_call *call,
         while (part < n && bytes < BATCH_BYTES) {
             const ProtobufCBinaryData *payload = payload_of(items[part++]);
 
-            bytes += payload != NULL ? payload->len : 0;
+            bytes += payload != nullptr ? payload->len : 0;
         }
         request.items = items;
         request.n_items = part;
@@ -814,11 +814,11 @@ static void flush_forwards(struct peer_stream *s)
 {
     struct rpc_call *call;
 
-    if (s->batch->n == 0 && (s->call != NULL || !s->link->raft.up)) {
+    if (s->batch->n == 0 && (s->call != nullptr || !s->link->raft.up)) {
         return;
     }
     call = stream_get_call(s, &forward_events);
-    if (call == NULL) {
+    if (call == nullptr) {
         return_unsent(s);
         return;
     }
@@ -841,7 +841,7 @@ void link_flush_replies(struct link *k)
 {
     Pawl__Peer__V1__ForwardReply reply = PAWL__PEER__V1__FORWARD_REPLY__INIT;
 
-    if (k->forward_inbound != NULL) {
+    if (k->forward_inbound != nullptr) {
         reply.items = (Pawl__Peer__V1__ForwardResult **)k->replies.items;
         reply.n_items = k->replies.n;
         rpc_call_send(k->forward_inbound, &reply.base);

@@ -27,13 +27,13 @@ void peers_set_node(struct peers *p, struct node *node)
     const Pawl__Command__V1__MemberList *newest =
         members_decode(raft_configuration_now(node_raft(node)), &p->arena);
 
-    ASSERT(p->node == NULL);
+    ASSERT(p->node == nullptr);
     p->node = node;
     /*
      * The newest configuration has the key of each voter, even if its entry is
      * not applied yet.
      */
-    if (newest != NULL) {
+    if (newest != nullptr) {
         peers_expect_keys(p, newest->members, newest->n_members);
     }
 }
@@ -42,14 +42,14 @@ bool peers_is_linked(const struct peers *p, raft_id id)
 {
     const struct link *k = peers_find_link(p, id);
 
-    return k != NULL && k->raft.up;
+    return k != nullptr && k->raft.up;
 }
 
 bool peers_secret_differs(const struct peers *p, raft_id id)
 {
     const struct link *k = peers_find_link(p, id);
 
-    return k != NULL && !k->raft.up &&
+    return k != nullptr && !k->raft.up &&
            rpc_channel_has_unknown_ca(k->raft.channel);
 }
 
@@ -60,9 +60,9 @@ unsigned peers_level_of(const struct peers *p, raft_id id)
 
 bool peers_state_at(const struct peers *p, size_t i, struct peers_state *s)
 {
-    const struct link *k = i < p->n_links ? p->links[i] : NULL;
+    const struct link *k = i < p->n_links ? p->links[i] : nullptr;
 
-    if (k != NULL) {
+    if (k != nullptr) {
         *s = (struct peers_state){
             .id = k->id,
             .address = k->address,
@@ -75,7 +75,7 @@ bool peers_state_at(const struct peers *p, size_t i, struct peers_state *s)
             .received_bytes = k->received_bytes,
         };
     }
-    return k != NULL;
+    return k != nullptr;
 }
 
 /* ---- the members --------------------------------------------------------- */
@@ -90,7 +90,7 @@ static void list_member(struct peers *p, raft_id id, const char *address)
 {
     struct link *k = peers_find_link(p, id);
 
-    if (k == NULL) {
+    if (k == nullptr) {
         k = link_new(p, id, address);
     } else if (strcmp(k->listed_address, address) != 0) {
         log_line(LOG_INFO, "the address of member %s changed from %s to %s",
@@ -116,7 +116,7 @@ static void update_kind(struct peers *p, struct link *k)
         return;
     }
     k->kind = LINK_UNLISTED;
-    if (p->node != NULL && members_is_removed(peers_known_members(p), k->id)) {
+    if (p->node != nullptr && members_is_removed(peers_known_members(p), k->id)) {
         k->kind = LINK_REMOVED;
         k->until_ms = clock_ms() + p->config.removed_contact_ms;
     }
@@ -130,9 +130,9 @@ void peers_set_members(struct peers *p, const struct member *members, size_t n)
     for (size_t i = 0; i < n; i++) {
         const struct member *m = &members[i];
         char *address =
-            m->n_peer_urls > 0 ? url_address(m->peer_urls[0]) : NULL;
+            m->n_peer_urls > 0 ? url_address(m->peer_urls[0]) : nullptr;
 
-        if (m->id != p->config.self && address != NULL) {
+        if (m->id != p->config.self && address != nullptr) {
             list_member(p, m->id, address);
         }
         free(address);
@@ -150,7 +150,7 @@ static bool is_obsolete(const struct link *k, uint64_t now_ms)
 {
     switch (k->kind) {
     case LINK_UNLISTED:
-        return LIST_EMPTY(&k->inbounds) && (k->raft.call == NULL || k->raft.up);
+        return LIST_EMPTY(&k->inbounds) && (k->raft.call == nullptr || k->raft.up);
     case LINK_REMOVED:
         return now_ms >= k->until_ms;
     default:
@@ -171,7 +171,7 @@ static void try_other_address(struct link *k)
                             ? k->hello_address
                             : k->listed_address;
 
-    if (k->raft.no_answer && !answers(k) && other != NULL &&
+    if (k->raft.no_answer && !answers(k) && other != nullptr &&
         strcmp(k->address, other) != 0) {
         link_set_address(k, other);
     }
@@ -193,7 +193,7 @@ static void sweep(struct peers *p)
         } else {
             try_other_address(k);
             link_reconnect(k);
-            if (k->duplicate_since_ms != 0 && k->raft.call == NULL) {
+            if (k->duplicate_since_ms != 0 && k->raft.call == nullptr) {
                 /*
                  * Connect again, to find out whether this process is still
                  * rejected.
@@ -215,10 +215,10 @@ void peers_stop(struct peers *p)
 
 void peers_free(struct peers *p)
 {
-    if (p == NULL) {
+    if (p == nullptr) {
         return;
     }
-    p->node = NULL; /* the node is already freed */
+    p->node = nullptr; /* the node is already freed */
     for (size_t i = 0; i < p->n_links; i++) {
         link_free(p->links[i], ST_STOPPED);
     }

@@ -44,7 +44,7 @@ struct quorum *quorum_new(struct node *node, const struct peers *peers,
 
 void quorum_free(struct quorum *q)
 {
-    if (q != NULL) {
+    if (q != nullptr) {
         free(q->text);
         free(q);
     }
@@ -79,7 +79,7 @@ static void print_peer(const struct quorum *q, const struct peers_state *s,
     const struct member *m =
         members_find(applier_member_set(node_applier(q->node)), s->id);
 
-    if (m != NULL && m->name != NULL && m->name[0] != '\0') {
+    if (m != nullptr && m->name != nullptr && m->name[0] != '\0') {
         fprintf(out, "; %s", m->name);
     } else {
         fprintf(out, "; %" PRIx64, s->id);
@@ -131,12 +131,12 @@ const char *quorum_problem(struct quorum *q)
     FILE *out;
 
     if (raft_has_active_leader(node_raft(q->node))) {
-        return NULL;
+        return nullptr;
     }
     free(q->text);
-    q->text = NULL;
+    q->text = nullptr;
     out = open_memstream(&q->text, &size);
-    ASSERT(out != NULL); /* only a lack of memory makes these calls fail */
+    ASSERT(out != nullptr); /* only a lack of memory makes these calls fail */
     describe(q, out);
     ASSERT(fclose(out) == 0);
     return q->text;

@@ -14,7 +14,7 @@ struct link *peers_find_link(const struct peers *p, raft_id id)
             return p->links[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 const struct members *peers_known_members(const struct peers *p)
@@ -37,7 +37,7 @@ static const struct member *find_key(const struct peers *p, raft_id id)
 {
     const struct member *m = members_find(peers_known_members(p), id);
 
-    return m != NULL && member_key(m).size > 0 ? m
+    return m != nullptr && member_key(m).size > 0 ? m
                                                : members_find(&p->expected, id);
 }
 
@@ -45,7 +45,7 @@ struct slice peers_key_of(const struct peers *p, raft_id id)
 {
     const struct member *m = find_key(p, id);
 
-    if (m != NULL) {
+    if (m != nullptr) {
         return member_key(m);
     }
     return id == p->config.self ? trust_own_key(p->config.trust)
@@ -58,7 +58,7 @@ void peers_expect_key(struct peers *p, raft_id id, struct slice key)
 
     member_set_key(&m, key);
     if (id != p->config.self && member_key(&m).size > 0 &&
-        members_find(&p->expected, id) == NULL) {
+        members_find(&p->expected, id) == nullptr) {
         members_put(&p->expected, &m);
     }
 }
@@ -68,7 +68,7 @@ void peers_remember(struct peers *p, const Pawl__Peer__V1__Hello *h,
 {
     peers_expect_key(p, h->from,
                      trust_compares_keys(p->config.trust)
-                         ? (struct slice){key, key != NULL ? PEER_KEY_BYTES : 0}
+                         ? (struct slice){key, key != nullptr ? PEER_KEY_BYTES : 0}
                          : slice_of(h->key));
 }
 
@@ -85,7 +85,7 @@ bool peers_names_other_key(const struct peers *p,
 {
     const struct member *m = find_key(p, h->from);
 
-    return !trust_compares_keys(p->config.trust) && m != NULL &&
+    return !trust_compares_keys(p->config.trust) && m != nullptr &&
            !member_has_key(m, slice_of(h->key));
 }
 
@@ -98,7 +98,7 @@ bool peers_is_server(const struct peers *p, raft_id id,
     struct slice known = peers_key_of(p, id);
 
     return !trust_compares_keys(p->config.trust) ||
-           ((known.size > 0 || (k != NULL && k->kind != LINK_UNLISTED)) &&
+           ((known.size > 0 || (k != nullptr && k->kind != LINK_UNLISTED)) &&
             trust_check_server(p->config.trust, known, ch));
 }
 

@@ -34,14 +34,14 @@ static void on_open(struct rpc_call *c)
 static struct link *add_unlisted_link(struct peers *p,
                                       const Pawl__Peer__V1__Hello *h)
 {
-    char *address = h->n_peer_urls > 0 ? url_address(h->peer_urls[0]) : NULL;
-    struct link *k = NULL;
+    char *address = h->n_peer_urls > 0 ? url_address(h->peer_urls[0]) : nullptr;
+    struct link *k = nullptr;
     size_t n_unlisted = 0;
 
     for (size_t i = 0; i < p->n_links; i++) {
         n_unlisted += p->links[i]->kind == LINK_UNLISTED;
     }
-    if (address != NULL && h->from != 0 && n_unlisted < UNLISTED_MAX) {
+    if (address != nullptr && h->from != 0 && n_unlisted < UNLISTED_MAX) {
         k = link_new(p, h->from, address);
         k->kind = LINK_UNLISTED;
     }
@@ -51,9 +51,9 @@ static struct link *add_unlisted_link(struct peers *p,
 
 static void record_address(struct link *k, const Pawl__Peer__V1__Hello *h)
 {
-    char *address = h->n_peer_urls > 0 ? url_address(h->peer_urls[0]) : NULL;
+    char *address = h->n_peer_urls > 0 ? url_address(h->peer_urls[0]) : nullptr;
 
-    if (address != NULL) {
+    if (address != nullptr) {
         free(k->hello_address);
         k->hello_address = address;
     }
@@ -64,8 +64,8 @@ void peers_log_rejection(struct peers *p, const struct rpc_call *c,
                          const char *text)
 {
     uint64_t now_ms = clock_ms(), *logged_ms = &p->rejected_ms[why];
-    bool is_unlisted = why == ST_UNKNOWN_MEMBER_KEY && h != NULL &&
-                       peers_find_link(p, h->from) == NULL;
+    bool is_unlisted = why == ST_UNKNOWN_MEMBER_KEY && h != nullptr &&
+                       peers_find_link(p, h->from) == nullptr;
 
     if (*logged_ms != 0 && now_ms - *logged_ms < REJECTED_LOG_MS) {
         return;
@@ -74,8 +74,8 @@ void peers_log_rejection(struct peers *p, const struct rpc_call *c,
     log_line(LOG_WARN,
              "rejected a connection from %s (member %" PRIx64
              ", cluster %" PRIx64 "): %s%s",
-             rpc_call_peer(c), h != NULL ? h->from : 0,
-             h != NULL ? h->cluster : 0, text,
+             rpc_call_peer(c), h != nullptr ? h->from : 0,
+             h != nullptr ? h->cluster : 0, text,
              is_unlisted ? UNLISTED_ADVICE : "");
 }
 
@@ -85,10 +85,10 @@ static struct link *check_hello(struct peers *p, struct rpc_call *c,
                                 const Pawl__Peer__V1__Hello *h)
 {
     enum status fault = peers_check_hello(p, c, h);
-    struct link *k = fault == ST_OK ? peers_find_link(p, h->from) : NULL;
+    struct link *k = fault == ST_OK ? peers_find_link(p, h->from) : nullptr;
     uint8_t key[PEER_KEY_BYTES];
 
-    if (h != NULL && p->config.on_hello != NULL) {
+    if (h != nullptr && p->config.on_hello != nullptr) {
         p->config.on_hello(p->config.context, h, rpc_call_peer(c));
     }
     if (fault == ST_UNKNOWN_MEMBER_KEY) {
@@ -98,9 +98,9 @@ static struct link *check_hello(struct peers *p, struct rpc_call *c,
          */
         peers_connect_soon(p);
     }
-    if (fault == ST_OK && k == NULL) {
+    if (fault == ST_OK && k == nullptr) {
         k = add_unlisted_link(p, h);
-        fault = k == NULL ? ST_NOT_A_MEMBER : ST_OK;
+        fault = k == nullptr ? ST_NOT_A_MEMBER : ST_OK;
     }
     if (fault == ST_OK && peers_is_duplicate(k, h->incarnation)) {
         fault = ST_DUPLICATE_MEMBER;
@@ -113,13 +113,13 @@ static struct link *check_hello(struct peers *p, struct rpc_call *c,
 
         peers_log_rejection(p, c, h, fault, text);
         rpc_call_fail_with(c, fault, text);
-        return NULL;
+        return nullptr;
     }
     if (k->incarnation != h->incarnation) {
         link_end_inbounds(k, ST_STOPPED);
         k->incarnation = h->incarnation;
     }
-    peers_remember(p, h, rpc_call_peer_key(c, key) ? key : NULL);
+    peers_remember(p, h, rpc_call_peer_key(c, key) ? key : nullptr);
     record_address(k, h);
     rpc_call_admit(c);
     return k;
@@ -136,7 +136,7 @@ static bool accept_hello(struct peers *p, struct inbound *in,
     struct link *k = check_hello(p, in->call, h);
 
     in->link = k;
-    if (k == NULL) {
+    if (k == nullptr) {
         return false;
     }
     LIST_INSERT_HEAD(&k->inbounds, in, entry);
@@ -152,7 +152,7 @@ raft_id peers_accept_hello(struct peers *p, struct rpc_call *c,
 {
     struct link *k = check_hello(p, c, h);
 
-    return k != NULL ? k->id : 0;
+    return k != nullptr ? k->id : 0;
 }
 
 /* ---- messages ------------------------------------------------------------ */
@@ -208,7 +208,7 @@ static void on_raft_batch(struct rpc_call *c, const ProtobufCMessage *m)
     struct peers *p = rpc_call_service(c);
     struct inbound *in = rpc_call_context(c);
 
-    if (in->link == NULL) {
+    if (in->link == nullptr) {
         if (!accept_hello(p, in, batch->hello)) {
             return;
         }
@@ -229,7 +229,7 @@ static void on_forward_request(struct rpc_call *c, const ProtobufCMessage *m)
     Pawl__Peer__V1__ForwardReply reply = PAWL__PEER__V1__FORWARD_REPLY__INIT;
     Pawl__Peer__V1__Hello hello;
 
-    if (in->link == NULL) {
+    if (in->link == nullptr) {
         if (!accept_hello(p, in, request->hello)) {
             return;
         }
@@ -248,9 +248,9 @@ static void on_forward_request(struct rpc_call *c, const ProtobufCMessage *m)
 static void on_close(struct rpc_call *c)
 {
     struct inbound *in = rpc_call_context(c);
-    struct link *k = in != NULL ? in->link : NULL;
+    struct link *k = in != nullptr ? in->link : nullptr;
 
-    if (k == NULL) {
+    if (k == nullptr) {
         return;
     }
     inbound_leave(in);

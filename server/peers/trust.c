@@ -37,8 +37,8 @@ struct trust *trust_new(struct tls *tls, const struct peer_key *key,
 
 void trust_free(struct trust *t)
 {
-    if (t != NULL) {
-        trust_keep_only(t, NULL, 0);
+    if (t != nullptr) {
+        trust_keep_only(t, nullptr, 0);
         free(t->seen);
         free(t);
     }
@@ -46,17 +46,17 @@ void trust_free(struct trust *t)
 
 struct tls *trust_tls(const struct trust *t)
 {
-    return t != NULL ? t->tls : NULL;
+    return t != nullptr ? t->tls : nullptr;
 }
 
 bool trust_compares_keys(const struct trust *t)
 {
-    return t != NULL && !t->has_ca;
+    return t != nullptr && !t->has_ca;
 }
 
 struct slice trust_own_key(const struct trust *t)
 {
-    return t != NULL ? (struct slice){t->key->hash, sizeof(t->key->hash)}
+    return t != nullptr ? (struct slice){t->key->hash, sizeof(t->key->hash)}
                      : (struct slice){};
 }
 
@@ -67,7 +67,7 @@ static struct seen *find(const struct trust *t, const char *address)
             return &t->seen[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 void trust_record_server(struct trust *t, const char *address,
@@ -80,7 +80,7 @@ void trust_record_server(struct trust *t, const char *address,
         return;
     }
     s = find(t, address);
-    if (s == NULL) {
+    if (s == nullptr) {
         ARRAY_APPEND(t->seen, t->n,
                      (struct seen){.address = mem_strdup(address)});
         s = &t->seen[t->n - 1];
@@ -92,7 +92,7 @@ void trust_keep_only(struct trust *t, const struct member *members, size_t n)
 {
     size_t n_kept = 0;
 
-    if (t == NULL) {
+    if (t == nullptr) {
         return;
     }
     for (size_t i = 0; i < t->n; i++) {
@@ -128,8 +128,8 @@ enum status trust_check_caller(const struct trust *t, struct slice known,
                    ? ST_OK
                    : ST_MEMBER_KEY_MISMATCH;
     }
-    s = address != NULL ? find(t, address) : NULL;
-    return s != NULL && memcmp(key, s->key, sizeof(key)) == 0
+    s = address != nullptr ? find(t, address) : nullptr;
+    return s != nullptr && memcmp(key, s->key, sizeof(key)) == 0
                ? ST_OK
                : ST_UNKNOWN_MEMBER_KEY;
 }

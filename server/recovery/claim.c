@@ -39,7 +39,7 @@
     "raft.db*", "state.db*", (RESTORE_DRAFT "*"), (METADATA_FILE "*"),         \
         "peerkey*", "addresses", "diverged*", "rejected*", "level-*"
 
-static const char *const none[] = {NULL};
+static const char *const none[] = {nullptr};
 
 /* Returns false, and sets errno, if the directory cannot get the attribute. */
 static bool set_no_copy_on_write(int dir_fd)
@@ -122,7 +122,7 @@ char *claim_lock_to_read(const char *path, int *fd)
         return describe_failure("open", path, errno);
     }
     if (flock(*fd, LOCK_EX | LOCK_NB) == 0) {
-        return NULL;
+        return nullptr;
     }
     error = errno;
     close(*fd);
@@ -140,7 +140,7 @@ char *claim_create_for_owner(const char *data_dir, const char *path)
     int error;
 
     if (files_exist(path)) {
-        return NULL;
+        return nullptr;
     }
     error = files_make_directory(path);
     if (error == 0 && geteuid() == 0 &&
@@ -148,7 +148,7 @@ char *claim_create_for_owner(const char *data_dir, const char *path)
          lchown(path, parent.st_uid, parent.st_gid) != 0)) {
         error = errno;
     }
-    return error != 0 ? describe_failure("create", path, error) : NULL;
+    return error != 0 ? describe_failure("create", path, error) : nullptr;
 }
 
 /* If --data-dir itself is missing, chown alone cannot help. */
@@ -180,7 +180,7 @@ char *claim_lock(const char *path, bool create, int *fd)
         return describe_create_failure(path, error);
     }
     why = claim_lock_to_read(path, fd);
-    if (why == NULL) {
+    if (why == nullptr) {
         disable_copy_on_write(*fd, path);
     }
     return why;
@@ -201,7 +201,7 @@ char *claim_check_writable(const char *path)
                     errno == EACCES;
         free(file);
     }
-    return is_denied ? describe_failure("write to", path, EACCES) : NULL;
+    return is_denied ? describe_failure("write to", path, EACCES) : nullptr;
 }
 
 static char *reject_etcd(const char *path, const char *name)
@@ -255,7 +255,7 @@ static char *check_absent(const char *directory, const char *const *names,
     if (error != 0) {
         return describe_failure("list", directory, error);
     }
-    why = name != NULL ? reject(directory, name) : NULL;
+    why = name != nullptr ? reject(directory, name) : nullptr;
     free(name);
     return why;
 }
@@ -288,22 +288,22 @@ static bool is_complete(const char *data_dir, const char *path)
 
 char *claim_check_data_dir(const char *data_dir, const char *path)
 {
-    static const char *const misplaced[] = {PAWL_FILES, NULL};
+    static const char *const misplaced[] = {PAWL_FILES, nullptr};
     /* These names are found in the parent of a data directory, and in etcd's
      * subdirectory "member". So --data-dir is probably wrong. */
-    static const char *const of_etcd[] = {"*.etcd", "wal", NULL};
-    static const char *const of_pawl[] = {"*.pawl", NULL};
+    static const char *const of_etcd[] = {"*.etcd", "wal", nullptr};
+    static const char *const of_pawl[] = {"*.pawl", nullptr};
     char *why = check_absent(data_dir, misplaced, none, reject_layout);
 
-    if (why != NULL && is_complete(data_dir, path)) {
+    if (why != nullptr && is_complete(data_dir, path)) {
         free(why);
-        return NULL;
+        return nullptr;
     }
-    if (why != NULL || files_exist(path)) {
+    if (why != nullptr || files_exist(path)) {
         return why;
     }
     why = check_absent(data_dir, of_etcd, none, reject_etcd);
-    return why != NULL ? why
+    return why != nullptr ? why
                        : check_absent(data_dir, of_pawl, none, reject_parent);
 }
 
@@ -311,13 +311,13 @@ char *claim_check_data_dir(const char *data_dir, const char *path)
  * too. */
 char *claim_check_no_etcd(const char *path)
 {
-    static const char *const logs[] = {"*.wal", NULL};
+    static const char *const logs[] = {"*.wal", nullptr};
     char *wal = mem_printf("%s/" MARKER_WAL, path);
     char *database = mem_printf("%s/" ETCD_DATABASE, path);
-    char *log, *why = NULL;
+    char *log, *why = nullptr;
     int error = files_find(wal, logs, none, &log);
 
-    if (log != NULL || files_exist(database)) {
+    if (log != nullptr || files_exist(database)) {
         why = reject_etcd(path, "snap and wal");
     } else if (error != 0) {
         why = describe_failure("list", path, error);
@@ -331,10 +331,10 @@ char *claim_check_no_etcd(const char *path)
 char *claim_check_unused(const char *path, const char *const *allowed)
 {
     static const char *const used[] = {PAWL_FILES, "snapshot", ETCD_MARKER,
-                                       NULL};
+                                       nullptr};
     char *why = claim_check_no_etcd(path);
 
-    return why != NULL ? why : check_absent(path, used, allowed, reject_used);
+    return why != nullptr ? why : check_absent(path, used, allowed, reject_used);
 }
 
 char *claim_check_no_restore(const char *data_dir)
@@ -343,7 +343,7 @@ char *claim_check_no_restore(const char *data_dir)
                ? mem_printf("a restore into %s has failed; retry it, or delete "
                             "%s/" RESTORE_MARK " to start without the backup",
                             data_dir, data_dir)
-               : NULL;
+               : nullptr;
 }
 
 void claim_end_restore(const char *data_dir)

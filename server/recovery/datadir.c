@@ -190,10 +190,10 @@ static enum datadir_status decide(struct datadir *d, struct diagnosis diag)
         advise_replacement(d, &diag);
         return DATADIR_BEYOND_REPAIR;
     }
-    if (rule->warning != NULL) {
+    if (rule->warning != nullptr) {
         log_line(LOG_WARN, "%s; %s", diag.text, rule->warning);
     }
-    if (rule->remedy != NULL) {
+    if (rule->remedy != nullptr) {
         struct diagnosis next = rule->remedy(d);
 
         ASSERT(next.kind < diag.kind); /* so the recursion ends */
@@ -213,7 +213,7 @@ static enum datadir_status run(struct datadir *d, step *const *steps)
 {
     enum datadir_status status = DATADIR_OK;
 
-    for (; *steps != NULL && status == DATADIR_OK; steps++) {
+    for (; *steps != nullptr && status == DATADIR_OK; steps++) {
         status = decide(d, (*steps)(d));
     }
     return status;
@@ -230,7 +230,7 @@ static void check_invariants(const struct datadir *d)
     const struct raft_store_content *log = &d->log;
     raft_index applied = applier_index(d->applier);
 
-    ASSERT(d->statedb != NULL && d->salvage.wanted == 0);
+    ASSERT(d->statedb != nullptr && d->salvage.wanted == 0);
     ASSERT(raft_store_cluster_id(d->store) == d->cluster_id);
     ASSERT(raft_store_member_id(d->store) == d->member_id);
     ASSERT(!raft_store_is_removed(d->store));
@@ -255,19 +255,19 @@ static struct diagnosis finish_replacements(struct datadir *d)
 {
     char *error = replace_recover(d->raft_path);
 
-    return diagnosis_from_error(error != NULL ? error
+    return diagnosis_from_error(error != nullptr ? error
                                               : replace_recover(d->state_path));
 }
 
 enum datadir_status datadir_scan(struct datadir *d, const char *path,
                                  const char *vfs)
 {
-    static step *const steps[] = {finish_replacements, inspect_names, NULL};
+    static step *const steps[] = {finish_replacements, inspect_names, nullptr};
 
     d->path = mem_strdup(path);
     d->raft_path = mem_printf("%s/raft.db", path);
     d->state_path = mem_printf("%s/state.db", path);
-    d->vfs = vfs != NULL ? mem_strdup(vfs) : NULL;
+    d->vfs = vfs != nullptr ? mem_strdup(vfs) : nullptr;
     return run(d, steps);
 }
 
@@ -319,7 +319,7 @@ static enum datadir_status load_log(struct datadir *d)
 {
     static step *const steps[] = {inspect_entries,      inspect_histories,
                                   inspect_compaction,   update_metadata,
-                                  inspect_installation, NULL};
+                                  inspect_installation, nullptr};
     enum datadir_status status = run(d, steps);
 
     if (status == DATADIR_OK) {
@@ -333,10 +333,10 @@ static enum datadir_status load_log(struct datadir *d)
 enum datadir_status datadir_load(struct datadir *d,
                                  const struct datadir_config *config)
 {
-    static step *const read_ids[] = {inspect_metadata, inspect_log_file, NULL};
+    static step *const read_ids[] = {inspect_metadata, inspect_log_file, nullptr};
     static step *const load_state[] = {
         inspect_divergence, remove_diverged_marker, inspect_state_file,
-        remove_rewrite_marker, NULL};
+        remove_rewrite_marker, nullptr};
     enum datadir_status of_log, of_state;
 
     d->config = *config;
@@ -347,7 +347,7 @@ enum datadir_status datadir_load(struct datadir *d,
     /* The state is loaded even if the log is corrupt: the repair needs its
      * members and its last applied entry. */
     /* Either file provides the cluster id and the member id. */
-    ASSERT(d->store != NULL || has_metadata(d));
+    ASSERT(d->store != nullptr || has_metadata(d));
     of_state = run(d, load_state);
     if (of_state != DATADIR_OK) {
         return of_state;
@@ -361,7 +361,7 @@ enum datadir_status datadir_repair_begin(struct datadir *d)
 {
     ASSERT(rules[d->corruption.kind].status == DATADIR_CORRUPT);
     raft_store_close(d->store);
-    d->store = NULL;
+    d->store = nullptr;
     return decide(d, inspect_salvage(d));
 }
 
@@ -403,9 +403,9 @@ static struct diagnosis replace_log(struct datadir *d)
     const struct raft_store_content *log = &d->salvage.log;
     char *error;
 
-    if ((error = replace_write_log(inspect_log_options(d), log)) != NULL ||
-        (error = replace_commit(d->raft_path)) != NULL ||
-        (error = markers_remove(d->path, MARKER_REWRITE_LOG)) != NULL) {
+    if ((error = replace_write_log(inspect_log_options(d), log)) != nullptr ||
+        (error = replace_commit(d->raft_path)) != nullptr ||
+        (error = markers_remove(d->path, MARKER_REWRITE_LOG)) != nullptr) {
         return diagnosis_from_error(error);
     }
     if (d->salvage.has_end) {
@@ -426,11 +426,11 @@ static struct diagnosis replace_log(struct datadir *d)
 
 enum datadir_status datadir_repair_end(struct datadir *d)
 {
-    static step *const steps[] = {replace_log, inspect_log_file, NULL};
+    static step *const steps[] = {replace_log, inspect_log_file, nullptr};
     struct raft_store_salvage *s = &d->salvage;
     enum datadir_status status;
 
-    ASSERT(d->store == NULL && s->wanted == 0);
+    ASSERT(d->store == nullptr && s->wanted == 0);
     if (!s->has_end) {
         if (datadir_begin_next_term(d, &s->log) != DATADIR_OK) {
             return DATADIR_FAILED;
@@ -462,7 +462,7 @@ struct raft_start datadir_start(const struct datadir *d)
 
     ASSERT(!metadata_is_newer(&d->metadata, &start.hard_state)); /* F4 */
     start.last_applied = applier_index(d->applier);
-    start.snapshot = d->is_installed ? &d->installed : NULL;
+    start.snapshot = d->is_installed ? &d->installed : nullptr;
     return start;
 }
 

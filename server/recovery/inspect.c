@@ -32,7 +32,7 @@ struct diagnosis diagnosis_make(enum diagnosis_kind kind, const char *format,
 struct diagnosis diagnosis_from_error(char *error)
 {
     struct diagnosis diag =
-        error != NULL ? diagnosis_make(DIAG_ERROR, "%s", error) : NO_FAULT;
+        error != nullptr ? diagnosis_make(DIAG_ERROR, "%s", error) : NO_FAULT;
 
     free(error);
     return diag;
@@ -48,12 +48,12 @@ static char *check_exists(const char *path, bool *exists)
 
     return error != 0 ? mem_printf("cannot check whether %s exists: %s", path,
                                    strerror(error))
-                      : NULL;
+                      : nullptr;
 }
 
 static char *check_no_restore(const char *member_dir)
 {
-    char *draft = mem_printf("%s/" RESTORE_DRAFT, member_dir), *error = NULL;
+    char *draft = mem_printf("%s/" RESTORE_DRAFT, member_dir), *error = nullptr;
 
     if (files_exist(draft)) {
         error = mem_printf(
@@ -73,13 +73,13 @@ static char *check_no_restore(const char *member_dir)
  */
 static char *check_no_leftovers(const char *member_dir)
 {
-    static const char *const none[] = {NULL};
-    static const char *const keys[] = {PEER_KEY_FILES, NULL};
+    static const char *const none[] = {nullptr};
+    static const char *const keys[] = {PEER_KEY_FILES, nullptr};
     struct bootstrap_marker marker;
     char *error = markers_read_bootstrap(member_dir, &marker);
     bool is_first_start = marker.step == BOOTSTRAP_FIRST_START;
 
-    return error != NULL
+    return error != nullptr
                ? error
                : claim_check_unused(member_dir, is_first_start ? keys : none);
 }
@@ -92,17 +92,17 @@ static char *check_names(struct datadir *d)
 {
     char *error = claim_check_no_etcd(d->path);
 
-    if (error == NULL) {
+    if (error == nullptr) {
         error = check_exists(d->raft_path, &d->has_log);
     }
-    if (error == NULL) {
+    if (error == nullptr) {
         error = check_exists(d->state_path, &d->has_state);
     }
-    if (error != NULL || d->has_state) {
+    if (error != nullptr || d->has_state) {
         return error;
     }
     error = check_no_restore(d->path);
-    if (error != NULL || d->has_log) {
+    if (error != nullptr || d->has_log) {
         return error;
     }
     return check_no_leftovers(d->path);
@@ -157,7 +157,7 @@ static void checkpoint_state(const struct datadir *d)
     char ignored[DATADIR_ERROR_BYTES];
     struct statedb *db;
 
-    if (d->statedb == NULL && d->member_id != 0 && files_exist(d->state_path) &&
+    if (d->statedb == nullptr && d->member_id != 0 && files_exist(d->state_path) &&
         statedb_open(d->state_path, d->vfs, d->cluster_id, d->member_id, &db,
                      ignored, sizeof(ignored)) == STATEDB_OK) {
         statedb_close(db);
@@ -273,8 +273,8 @@ void inspect_close_state(struct datadir *d)
 {
     applier_free(d->applier);
     statedb_close(d->statedb);
-    d->applier = NULL;
-    d->statedb = NULL;
+    d->applier = nullptr;
+    d->statedb = nullptr;
     buffer_release(&d->log_start.configuration);
     d->log_start = (struct statedb_log_start){};
 }
@@ -371,7 +371,7 @@ static void add_others(struct datadir *d, const struct member *list, size_t n,
         const struct member *older = members_find(&d->others, list[i].id);
         struct member m = list[i];
 
-        if (older != NULL && member_key(&m).size == 0) {
+        if (older != nullptr && member_key(&m).size == 0) {
             member_set_key(&m, member_key(older));
         }
         if (m.id != self && m.id != d->member_id && m.n_peer_urls > 0) {
@@ -456,7 +456,7 @@ bool inspect_state_is_only_copy(const struct datadir *d)
 {
     struct raft_store_content log = {};
     bool is_log_intact =
-        d->store != NULL && raft_store_load(d->store, &log) == RAFT_STORE_OK;
+        d->store != nullptr && raft_store_load(d->store, &log) == RAFT_STORE_OK;
     bool is_only_copy = false;
 
     /* A log that was never compacted can rebuild the state. */

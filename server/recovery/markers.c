@@ -30,7 +30,7 @@ static char *describe(int error, const char *operation, char *path)
 {
     char *text = error != 0 ? mem_printf("cannot %s %s: %s", operation, path,
                                          strerror(error))
-                            : NULL;
+                            : nullptr;
 
     free(path);
     return text;
@@ -42,7 +42,7 @@ void markers_write(const char *member_dir, enum marker marker,
     char *path = mem_printf("%s/%s", member_dir, names[marker]);
     int error = files_replace(path, "", 0);
 
-    if (files_is_no_space(error) && space != NULL &&
+    if (files_is_no_space(error) && space != nullptr &&
         space_release_reserve(space, "marking a corrupt file for repair")) {
         error = files_replace(path, "", 0);
     }

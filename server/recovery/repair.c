@@ -86,11 +86,11 @@ static struct raft_entry own_entry(const struct repair *r, raft_index index)
 {
     const struct raft_store_content *log;
 
-    if (r->raft != NULL) {
+    if (r->raft != nullptr) {
         const struct raft_entry *e = raft_entry_at(r->raft, index);
         uint64_t checksum = raft_checksum_at(r->raft, index);
 
-        return e != NULL ? *e : (struct raft_entry){.checksum = checksum};
+        return e != nullptr ? *e : (struct raft_entry){.checksum = checksum};
     }
     log = &r->config.salvage->log;
     if (index == log->first_prev_index) { /* just before the first entry */
@@ -140,7 +140,7 @@ static enum status check_caller(const struct repair *r,
 {
     const Pawl__Peer__V1__Hello *own = &r->config.hello;
 
-    if (h == NULL || h->version != own->version) {
+    if (h == nullptr || h->version != own->version) {
         return ST_MISSING_PEER_HELLO;
     }
     if (h->cluster != own->cluster || h->to != own->from) {
@@ -154,7 +154,7 @@ static enum status check_caller(const struct repair *r,
                                       s->address, c);
         }
     }
-    return trust_check_caller(r->config.trust, (struct slice){}, NULL, c);
+    return trust_check_caller(r->config.trust, (struct slice){}, nullptr, c);
 }
 
 static void on_request(struct rpc_call *c, const ProtobufCMessage *m)
@@ -165,22 +165,22 @@ static void on_request(struct rpc_call *c, const ProtobufCMessage *m)
     Pawl__Peer__V1__FetchReply reply = PAWL__PEER__V1__FETCH_REPLY__INIT;
     enum status why;
 
-    if (r->raft == NULL && r->config.salvage == NULL) {
+    if (r->raft == nullptr && r->config.salvage == nullptr) {
         rpc_call_fail(c, ST_STARTING);
         return;
     }
-    why = r->raft != NULL ? peers_check_hello(r->peers, c, rq->hello)
+    why = r->raft != nullptr ? peers_check_hello(r->peers, c, rq->hello)
                           : check_caller(r, c, rq->hello);
     if (why != ST_OK) {
-        if (r->raft != NULL) {
+        if (r->raft != nullptr) {
             peers_log_rejection(r->peers, c, rq->hello, why, status_text(why));
         }
         rpc_call_fail(c, why);
         return;
     }
     rpc_call_admit(c); /* the connection now counts as authenticated */
-    reply.is_running = r->raft != NULL;
-    reply.has_leader = r->raft != NULL && raft_has_active_leader(r->raft);
+    reply.is_running = r->raft != nullptr;
+    reply.has_leader = r->raft != nullptr && raft_has_active_leader(r->raft);
     add_entries(r, rq->index, rpc_call_arena(c), &reply);
     rpc_call_reply(c, &reply.base);
 }
@@ -194,7 +194,7 @@ static const struct rpc_method methods[] = {{
 void repair_serve_node(struct repair *r, const struct raft *raft,
                        struct peers *peers)
 {
-    ASSERT(r->config.salvage == NULL); /* Raft never runs on a corrupt log */
+    ASSERT(r->config.salvage == nullptr); /* Raft never runs on a corrupt log */
     r->raft = raft;
     r->peers = peers;
 }
@@ -223,7 +223,7 @@ static bool verify_entries(struct raft_store_salvage *salvage,
             .term = e->term,
             .type = (enum raft_entry_type)e->type,
             .size = e->data.len,
-            .data = e->data.len > 0 ? e->data.data : NULL,
+            .data = e->data.len > 0 ? e->data.data : nullptr,
             .checksum = e->checksum,
         };
     }
@@ -281,13 +281,13 @@ static void on_close(struct rpc_call *c, enum grpc_code code, const char *text,
 
     /* This does not matter, because a request changes nothing. */
     (void)maybe_processed;
-    s->call = NULL;
+    s->call = nullptr;
     /* Remember the key that the server at this address presented. */
     trust_record_server(r->config.trust, s->address, s->channel);
     if (code != GRPC_OK) {
         s->is_corrupt = false;
         (void)snprintf(s->last_error, sizeof(s->last_error), "%s",
-                       text != NULL ? text : grpc_code_name((int)code));
+                       text != nullptr ? text : grpc_code_name((int)code));
     }
     /* Any server at a member's address could report that this member was
      * removed. So the report is trusted only if no running member has accepted
@@ -312,7 +312,7 @@ static void fetch(struct source *s)
     Pawl__Peer__V1__FetchRequest rq = PAWL__PEER__V1__FETCH_REQUEST__INIT;
     Pawl__Peer__V1__Hello hello = r->config.hello;
 
-    if (s->call != NULL || repair_result(r) != REPAIR_FETCHING) {
+    if (s->call != nullptr || repair_result(r) != REPAIR_FETCHING) {
         return;
     }
     hello.to = s->member->id;
@@ -322,7 +322,7 @@ static void fetch(struct source *s)
     /* The call has no deadline, since a reply may be large and the network
      * slow. Pings find a dead connection. */
     s->call = rpc_call_start(s->channel, METHOD,
-                             &pawl__peer__v1__fetch_reply__descriptor, NULL, 0,
+                             &pawl__peer__v1__fetch_reply__descriptor, nullptr, 0,
                              0, &events, s);
     rpc_call_send(s->call, &rq.base);
     rpc_call_half_close(s->call);
@@ -394,7 +394,7 @@ static void add_source(struct repair *r, const struct member *m)
 
 void repair_begin(struct repair *r, const struct repair_config *config)
 {
-    ASSERT(r->raft == NULL && r->config.salvage == NULL);
+    ASSERT(r->raft == nullptr && r->config.salvage == nullptr);
     r->config = *config;
     r->progress_ms = r->last_reply_ms = clock_ms();
     r->warning_due_ms = clock_ms() + FIRST_WARNING_MS;
@@ -441,7 +441,7 @@ struct repair *repair_new(struct rpc_loop *loop, struct rpc_server *server)
 
 void repair_free(struct repair *r)
 {
-    if (r != NULL && r->config.salvage != NULL) {
+    if (r != nullptr && r->config.salvage != nullptr) {
         repair_end(r);
     }
     free(r);

@@ -38,7 +38,7 @@ static char *move(const char *from, const char *to)
     }
     return error != 0 ? mem_printf("cannot rename %s to %s: %s", from, to,
                                    strerror(error))
-                      : NULL;
+                      : nullptr;
 }
 
 char *replace_begin(const char *path)
@@ -57,7 +57,7 @@ char *replace_write_log(struct raft_store_options options,
                         const struct raft_store_content *log)
 {
     const char *path = options.path;
-    char *draft = replace_begin(path), *error = NULL, why[512];
+    char *draft = replace_begin(path), *error = nullptr, why[512];
     struct raft_store *store;
 
     options.path = draft;
@@ -71,7 +71,7 @@ char *replace_write_log(struct raft_store_options options,
         error = mem_strdup(raft_store_error(store));
     }
     raft_store_close(store);
-    if (error != NULL) {
+    if (error != nullptr) {
         replace_cancel(path);
     }
     free(draft);
@@ -82,7 +82,7 @@ static char *put_in_place(const char *complete, const char *path)
 {
     char *error = replace_quarantine(path);
 
-    return error != NULL ? error : move(complete, path);
+    return error != nullptr ? error : move(complete, path);
 }
 
 char *replace_commit(const char *path)
@@ -91,7 +91,7 @@ char *replace_commit(const char *path)
     char *complete = mem_printf("%s" COMPLETE, path);
     char *error = move(draft, complete);
 
-    if (error == NULL) {
+    if (error == nullptr) {
         drop_files(path, DRAFT); /* removes its checkpointed WAL */
         error = put_in_place(complete, path);
     }
@@ -115,12 +115,12 @@ char *replace_overwrite(const char *path)
     if (error != 0) {
         return mem_printf("cannot replace %s: %s", path, strerror(error));
     }
-    return exists ? replace_commit(path) : NULL;
+    return exists ? replace_commit(path) : nullptr;
 }
 
 char *replace_recover(const char *path)
 {
-    char *complete = mem_printf("%s" COMPLETE, path), *error = NULL;
+    char *complete = mem_printf("%s" COMPLETE, path), *error = nullptr;
 
     /*
      * Remove a leftover draft, which may be large: the repair may not be tried
@@ -140,7 +140,7 @@ char *replace_quarantine(const char *path)
 {
     char *wal = mem_printf("%s-wal", path);
     bool has_file = files_exist(path);
-    char *target = NULL, *target_wal = NULL, *error;
+    char *target = nullptr, *target_wal = nullptr, *error;
     unsigned i = 0;
 
     do {
@@ -150,8 +150,8 @@ char *replace_quarantine(const char *path)
         target_wal = mem_printf("%s-wal", target);
     } while (files_exist(has_file ? target : target_wal));
     error = move(path, target);
-    error = error != NULL ? error : move(wal, target_wal);
-    if (error == NULL && has_file) {
+    error = error != nullptr ? error : move(wal, target_wal);
+    if (error == nullptr && has_file) {
         log_line(LOG_WARN, "quarantined the corrupt file as %s", target);
     }
     free(wal);

@@ -133,10 +133,10 @@ static bool report_lost_file(const struct scrub *s, const struct statedb *db)
 {
     char *path = inodes_find_lost(&s->log_inodes, s->log_path);
 
-    if (path == NULL) {
+    if (path == nullptr) {
         path = statedb_find_lost_file(db);
     }
-    if (path == NULL) {
+    if (path == nullptr) {
         return false;
     }
     log_line(LOG_ERROR,

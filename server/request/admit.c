@@ -25,7 +25,7 @@
 static bool reject(struct rpc_call *c, enum status st, const char *detail)
 {
     rpc_call_set_detail(c, detail);
-    service_fail(c, st, NULL);
+    service_fail(c, st, nullptr);
     return false;
 }
 
@@ -36,7 +36,7 @@ static bool check_memory_quota(struct rpc_call *c)
     const char *problem =
         node_memory_full_message(service_of(c)->node, rpc_call_arena(c));
 
-    return problem == NULL || reject(c, ST_NO_SPACE, problem);
+    return problem == nullptr || reject(c, ST_NO_SPACE, problem);
 }
 
 /*
@@ -110,20 +110,20 @@ static bool add_metadata(struct rpc_call *c, Pawl__Command__V1__Command *cmd)
     const struct call_metadata *md = &caller_of(c)->metadata;
     struct auth_subject who = caller_subject(c);
 
-    if (md->has_fence && md->fence == NULL) {
+    if (md->has_fence && md->fence == nullptr) {
         rpc_call_fail(c, ST_INVALID_FENCE);
         return false;
     }
-    if (md->has_sequence && md->sequence == NULL) {
+    if (md->has_sequence && md->sequence == nullptr) {
         rpc_call_fail(c, ST_INVALID_SEQUENCE);
         return false;
     }
     cmd->fence = md->fence;
     cmd->sequence = md->sequence;
-    if (cmd->sequence != NULL) {
+    if (cmd->sequence != nullptr) {
         cmd->sequence->request_hash = hash_request(rpc_call_request(c));
     }
-    if (who.user != NULL) {
+    if (who.user != nullptr) {
         cmd->user = (char *)(uintptr_t)who.user; /* never modified */
         /*
          * A new password may precede the command in the log, and must not
@@ -171,8 +171,8 @@ static bool reserve_leases(struct rpc_call *c,
     a->lease = command_lease_to_grant(cmd);
     a->is_acquire =
         cmd->change_case == PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_ACQUIRE;
-    if (q != NULL &&
-        lease_find_slot(leases, q->lease, q->number % LEASE_SLOTS) == NULL) {
+    if (q != nullptr &&
+        lease_find_slot(leases, q->lease, q->number % LEASE_SLOTS) == nullptr) {
         a->session = q->lease;
         a->slot = q->number % LEASE_SLOTS;
     }
@@ -200,7 +200,7 @@ static bool reserve_bytes(struct rpc_call *c,
                           struct admission *a)
 {
     size_t bytes = WRITE_OVERHEAD + rpc_call_request_bytes(c) +
-                   (fence != NULL ? fence->key.len : 0);
+                   (fence != nullptr ? fence->key.len : 0);
     struct budget *writer = budget_open(rpc_call_memory(c), "writes");
     const char *text;
 
@@ -214,7 +214,7 @@ static bool reserve_bytes(struct rpc_call *c,
                         "%zu bytes of writes are pending on this connection",
                         writer->used);
     budget_close(writer);
-    admission_end(a, NULL);
+    admission_end(a, nullptr);
     rpc_call_report_rejected(c, text);
     return reject(c, ST_TOO_MANY_REQUESTS, text);
 }
@@ -269,12 +269,12 @@ bool admit_lock_acquire(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
 
 bool admit_member_change(struct rpc_call *c, struct admission *a)
 {
-    return reserve_bytes(c, NULL, a);
+    return reserve_bytes(c, nullptr, a);
 }
 
 void admission_end(struct admission *a, const struct apply_result *result)
 {
-    if (result != NULL && !result->is_replay) {
+    if (result != nullptr && !result->is_replay) {
         bool has_granted = a->lease != 0 && result->status == ST_OK &&
                            (!a->is_acquire || result->lock_acquire.granted);
 
@@ -286,7 +286,7 @@ void admission_end(struct admission *a, const struct apply_result *result)
         }
     }
     lease_claim_free(a->claim);
-    if (a->writer != NULL) {
+    if (a->writer != nullptr) {
         budget_subtract(a->writer, a->bytes);
     }
     *a = (struct admission){};

@@ -40,7 +40,7 @@ struct caller *caller_of(struct rpc_call *c)
 {
     struct caller *caller = rpc_call_get_caller(c);
 
-    if (caller == NULL) {
+    if (caller == nullptr) {
         caller = arena_alloc(rpc_call_arena(c), sizeof(*caller));
         metadata_parse(&caller->metadata, c);
         rpc_call_set_caller(c, caller);
@@ -57,7 +57,7 @@ const char *caller_certificate_user(const struct service *s,
 
     if (!s->config.certificates_name_users ||
         rpc_call_metadata(c, "grpcgateway-accept", &value)) {
-        return NULL;
+        return nullptr;
     }
     return rpc_call_tls_name(c);
 }
@@ -74,11 +74,11 @@ static void refresh_certificate_user(struct caller *caller,
 {
     const struct auth_user *u;
 
-    if (caller->metadata.has_token || caller->who.user == NULL) {
+    if (caller->metadata.has_token || caller->who.user == nullptr) {
         return;
     }
     u = auth_find_user(a, caller->who.user);
-    if (u != NULL && u->created <= caller->who.revision) {
+    if (u != nullptr && u->created <= caller->who.revision) {
         caller->who.revision = auth_revision(a);
     }
 }
@@ -100,12 +100,12 @@ struct caller *caller_identify(struct rpc_call *c)
     if (caller->metadata.has_token) {
         caller->identity =
             find_user_of_token(c, rpc_call_arena(c), &caller->who);
-    } else if (name != NULL && name[0] != '\0') {
+    } else if (name != nullptr && name[0] != '\0') {
         caller->who.user =
             arena_copy(rpc_call_arena(c), name, strlen(name) + 1);
         caller->who.revision = auth_revision(service_auth(c));
     }
-    if (caller->identity == ST_OK && caller->who.user != NULL) {
+    if (caller->identity == ST_OK && caller->who.user != nullptr) {
         rpc_call_set_user(c, caller->who.user);
     }
     return caller;
@@ -183,7 +183,7 @@ struct tokens_time caller_clock_for_tokens(const struct service *s)
 {
     return (struct tokens_time){
         .ms = node_now_ms(s->node),
-        .unix_s = time(NULL),
+        .unix_s = time(nullptr),
         .applied_index = applier_index(s->applier),
         .unconfirmed_ms = node_unconfirmed_ms(s->node),
     };

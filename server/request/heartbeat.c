@@ -111,8 +111,8 @@ void heartbeats_free(struct heartbeats *hs)
     ASSERT(index_count(hs->by_name) == 0);
     ASSERT(index_count(hs->schedule) == 0);
     looptimer_free(hs->timer);
-    index_free(hs->by_name, NULL);
-    index_free(hs->schedule, NULL);
+    index_free(hs->by_name, nullptr);
+    index_free(hs->schedule, nullptr);
     free(hs);
 }
 
@@ -125,7 +125,7 @@ static size_t serve_client(struct heartbeat_client *client, uint64_t now_ms)
     size_t work = MESSAGE_WORK;
     uint64_t next_ms;
 
-    ASSERT(h != NULL && h->client == client);
+    ASSERT(h != nullptr && h->client == client);
     if (h->scheduled.due_ms <= now_ms) {
         if (node_is_in_sync(hs->service->node)) {
             work += h->send(h);
@@ -150,7 +150,7 @@ bool heartbeats_iteration(struct heartbeats *hs)
     size_t work = 0;
     uint64_t now_ms;
 
-    if (first == NULL) {
+    if (first == nullptr) {
         return false;
     }
     now_ms = node_now_ms(hs->service->node);
@@ -174,9 +174,9 @@ static char *client_name(struct rpc_call *c)
     const char *user = caller_subject(c).user;
     const char *peer = rpc_call_peer(c);
     const char *port = strrchr(peer, ':');
-    size_t size = port != NULL ? (size_t)(port - peer) : strlen(peer);
+    size_t size = port != nullptr ? (size_t)(port - peer) : strlen(peer);
 
-    return user != NULL ? mem_printf("user %s", user)
+    return user != nullptr ? mem_printf("user %s", user)
                         : mem_printf("%.*s", (int)size, peer);
 }
 
@@ -188,7 +188,7 @@ static struct heartbeat_client *open_client(struct rpc_call *c, uint64_t due_ms)
     struct index_item *found = index_find(hs->by_name, slice_of_text(name));
     struct heartbeat_client *client;
 
-    if (found != NULL) {
+    if (found != nullptr) {
         free(name);
         client = CONTAINER_OF(found, struct heartbeat_client, named);
         if (due_ms < client->scheduled.due_ms) {
@@ -212,8 +212,8 @@ void heartbeat_start(struct heartbeat *h, struct rpc_call *c,
 {
     uint64_t due_ms = node_now_ms(service_of(c)->node) + interval_ms;
 
-    ASSERT(h->client == NULL && interval_ms > 0);
-    ASSERT(h->send != NULL);
+    ASSERT(h->client == nullptr && interval_ms > 0);
+    ASSERT(h->send != nullptr);
     h->interval_ms = interval_ms;
     h->client = open_client(c, due_ms);
     schedule_add(h->client->owner, h->client->schedule, &h->scheduled, due_ms);
@@ -223,15 +223,15 @@ void heartbeat_stop(struct heartbeat *h)
 {
     struct heartbeat_client *client = h->client;
 
-    if (client == NULL) {
+    if (client == nullptr) {
         return;
     }
-    h->client = NULL;
+    h->client = nullptr;
     index_remove(client->schedule, &h->scheduled.item);
     if (index_count(client->schedule) == 0) {
         index_remove(client->owner->schedule, &client->scheduled.item);
         index_remove(client->owner->by_name, &client->named);
-        index_free(client->schedule, NULL);
+        index_free(client->schedule, nullptr);
         free(client->name);
         free(client);
     }

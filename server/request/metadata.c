@@ -81,8 +81,8 @@ static bool parse_session(const struct rpc_call *c, struct slice text,
                           Pawl__Command__V1__Sequence *s)
 {
     const uint8_t *dot =
-        text.size > 0 ? memchr(text.data, '.', text.size) : NULL;
-    struct slice id = {text.data, dot != NULL ? (size_t)(dot - text.data) : 0};
+        text.size > 0 ? memchr(text.data, '.', text.size) : nullptr;
+    struct slice id = {text.data, dot != nullptr ? (size_t)(dot - text.data) : 0};
     uint64_t lease, grant;
 
     if (!text_to_number(id, 16, &lease) ||

@@ -36,7 +36,7 @@ enum status method_check_kind(struct rpc_call *c,
                               const ProtobufCMessage *request)
 {
     const struct method *m = (const struct method *)rpc_call_method(c);
-    bool serializable = request != NULL && method_is_serializable(request);
+    bool serializable = request != nullptr && method_is_serializable(request);
     const struct call_metadata *md = &caller_of(c)->metadata;
     /* A learner serves a Range that needs no read index (CLU10), but not a
      * RangeStream (RST4). */
@@ -69,7 +69,7 @@ enum status method_check_kind(struct rpc_call *c,
 void method_dispatch(struct rpc_call *c, const ProtobufCMessage *request)
 {
     const struct method *m = (const struct method *)rpc_call_method(c);
-    bool serializable = request != NULL && method_is_serializable(request);
+    bool serializable = request != nullptr && method_is_serializable(request);
     enum status st = method_check_kind(c, request);
 
     /* A write counts as not applied until its command is proposed. */
@@ -84,9 +84,9 @@ void method_dispatch(struct rpc_call *c, const ProtobufCMessage *request)
         rpc_call_fail(c, st);
         return;
     }
-    st = m->check != NULL ? m->check(c, request) : ST_OK;
+    st = m->check != nullptr ? m->check(c, request) : ST_OK;
     if (st != ST_OK) {
-        service_fail(c, st, NULL);
+        service_fail(c, st, nullptr);
     } else if (m->kind == METHOD_READ && is_range(m)) {
         read_keys(c, serializable ? READ_SERIALIZABLE : READ_LINEARIZABLE,
                   m->handler);
@@ -99,7 +99,7 @@ void method_dispatch(struct rpc_call *c, const ProtobufCMessage *request)
 
 void method_dispatch_stream(struct rpc_call *c)
 {
-    method_dispatch(c, NULL);
+    method_dispatch(c, nullptr);
 }
 
 bool method_is_serializable(const ProtobufCMessage *request)

@@ -61,7 +61,7 @@ struct method {
 #define METHOD_WITH(name, type, kind, check, handler, ...)                     \
     {                                                                          \
         {.path = name, .request = &type##__descriptor, __VA_ARGS__}, kind,     \
-            check, handler, NULL, false                                        \
+            check, handler, nullptr, false                                        \
     }
 /* A row for a unary method. The context of its calls must be NULL or begin with
  * a struct call_context. */
@@ -78,7 +78,7 @@ struct method {
          .request = &type##__descriptor,                                       \
          .on_message = method_dispatch,                                        \
          .on_close = service_closed},                                          \
-            kind, check, handler, NULL, true                                   \
+            kind, check, handler, nullptr, true                                   \
     }
 
 struct method_table {

@@ -26,7 +26,7 @@ static void serve_or_fail(struct rpc_call *c, const void *request,
     if (st == ST_OK) {
         serve(c, request);
     } else {
-        service_fail(c, st, NULL);
+        service_fail(c, st, nullptr);
     }
 }
 
@@ -34,7 +34,7 @@ static void read_done(struct node_read *r, enum status st)
 {
     struct read_call *rc = CONTAINER_OF(r, struct read_call, read);
 
-    rpc_call_set_context(rc->call, NULL);
+    rpc_call_set_context(rc->call, nullptr);
     serve_or_fail(rc->call, rc->request, st, rc->serve);
 }
 

@@ -21,8 +21,8 @@ static bool is_redirectable(const struct rpc_call *c)
     }
     /* A starting member has no methods. A maintenance call is meant for one
      * particular member. */
-    return m == NULL || (!m->client_streams && !m->server_streams &&
-                         strstr(m->path, ".Maintenance/") == NULL);
+    return m == nullptr || (!m->client_streams && !m->server_streams &&
+                         strstr(m->path, ".Maintenance/") == nullptr);
 }
 
 /* With WithRequireLeader(), a program asks to see the error "no leader". */
@@ -38,7 +38,7 @@ static bool keeps_its_text(const struct rpc_call *c, enum status st)
     const struct rpc_method *m = rpc_call_method(c);
     /* The client retries a Range whatever the error message is. */
     bool is_range =
-        m != NULL && m->request == &etcdserverpb__range_request__descriptor;
+        m != nullptr && m->request == &etcdserverpb__range_request__descriptor;
     bool is_about_the_cluster =
         st == ST_TOO_MANY_REQUESTS || st == ST_UNHEALTHY;
 

@@ -74,7 +74,7 @@ static struct response *first_large(const struct service *s,
 
 static void resume(struct response *r)
 {
-    if (r != NULL && r->is_waiting) {
+    if (r != nullptr && r->is_waiting) {
         r->is_waiting = false;
         cursor_continue(r->cursor);
     }
@@ -85,7 +85,7 @@ static void stop(struct response *r)
 {
     struct service *s = service_of(r->call);
 
-    rpc_call_set_context(r->call, NULL);
+    rpc_call_set_context(r->call, nullptr);
     cursor_free(r->cursor);
     kv_unpin(&r->pin);
     if (r->is_large) {
@@ -129,7 +129,7 @@ static bool hold_memory(struct response *r)
     if (fits && r->charged <= RESPONSE_BYTES_MAX) {
         return true;
     }
-    text = fits ? NULL : rpc_call_report_over_share(c);
+    text = fits ? nullptr : rpc_call_report_over_share(c);
     limit = limit < RESPONSE_BYTES_MAX ? limit : RESPONSE_BYTES_MAX;
     if (r->charged > limit / 2) {
         /*
@@ -155,7 +155,7 @@ static void send_piece(struct rpc_call *c, const struct buffer *packed)
     size_t n = 1 + pack_varint(head + 1, packed->size);
     uint8_t *out = rpc_call_reserve(c, n + packed->size);
 
-    if (out != NULL) {
+    if (out != nullptr) {
         memcpy(out, head, n);
         memcpy(out + n, packed->data, packed->size);
     }
@@ -174,7 +174,7 @@ static void finish(struct response *r)
     if (is_stream(c)) {
         pack_fields(&packed, r->head); /* only the last piece has a header */
         send_piece(c, &packed);
-        rpc_call_finish(c, GRPC_OK, NULL);
+        rpc_call_finish(c, GRPC_OK, nullptr);
     } else {
         node_check_apply_time(service_of(c)->node, r->started_ms,
                               "reading keys at revision",
@@ -215,7 +215,7 @@ static void on_step(void *context, enum status st, bool is_done)
     if (is_stream(c)) {
         r->is_waiting = rpc_call_queued(c) > WINDOW_BYTES;
     } else if (r->charged > LARGE_BYTES && !r->is_large) {
-        r->is_waiting = first_large(s, r->connection) != NULL;
+        r->is_waiting = first_large(s, r->connection) != nullptr;
         r->is_large = true;
         TAILQ_INSERT_TAIL(&s->responses->large, r, link);
     }
@@ -306,7 +306,7 @@ bool response_charge_or_defer(struct rpc_call *c, size_t bytes,
     struct deferred_call *t = rpc_call_context(c);
     size_t work = bytes / WORK_UNIT_BYTES;
 
-    if (t != NULL || work <= response_work_available(s)) {
+    if (t != nullptr || work <= response_work_available(s)) {
         response_charge_work(s, work);
         return true;
     }

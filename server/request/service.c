@@ -33,13 +33,13 @@ bool service_is_learner(const struct service *s)
     if (applier_member_set(s->applier)->n == 0) {
         return !node_is_voter(s->node, s->config.member_id);
     }
-    return m == NULL || m->is_learner;
+    return m == nullptr || m->is_learner;
 }
 
 bool service_is_restricted(const struct service *s)
 {
     bool serves_as_replica =
-        s->config.is_read_replica && service_own_member(s) != NULL;
+        s->config.is_read_replica && service_own_member(s) != nullptr;
 
     return service_is_learner(s) && !serves_as_replica;
 }
@@ -48,7 +48,7 @@ bool service_is_joining(const struct service *s)
 {
     const struct member *m = service_own_member(s);
 
-    return service_is_restricted(s) && (m == NULL || m->auto_promote);
+    return service_is_restricted(s) && (m == nullptr || m->auto_promote);
 }
 
 enum status service_check_local(const struct service *s)
@@ -130,7 +130,7 @@ void service_fail(struct rpc_call *c, enum status st, const char *text)
 {
     rpc_call_set_status(c, st);
     rpc_call_finish(c, service_error_code(c, st),
-                    text != NULL ? text : status_text(st));
+                    text != nullptr ? text : status_text(st));
 }
 
 /* ---- calls that wait ----------------------------------------------------- */
@@ -146,7 +146,7 @@ void service_closed(struct rpc_call *c)
 {
     struct call_context *w = rpc_call_context(c);
 
-    if (w != NULL) {
+    if (w != nullptr) {
         w->cancel(w);
     }
 }

@@ -74,7 +74,7 @@ static void canceled_write_done(struct node_proposal *p, enum status st,
     struct canceled_write *x = (struct canceled_write *)p;
 
     admission_end(&x->admission, result);
-    if (x->service->config.audit != NULL) {
+    if (x->service->config.audit != nullptr) {
         record_canceled(x, st);
     }
     LIST_REMOVE(x, link);
@@ -97,14 +97,14 @@ static void detach_write(struct write_call *w)
     x->admission = w->admission;
     x->method = rpc_call_method(w->call);
     x->peer = mem_strdup(rpc_call_peer(w->call));
-    if (w->user != NULL && w->user[0] != '\0') {
+    if (w->user != nullptr && w->user[0] != '\0') {
         x->user = mem_strdup(w->user);
     }
-    if (w->sequence != NULL) {
+    if (w->sequence != nullptr) {
         x->session = w->sequence->lease;
         x->sequence = w->sequence->number;
     }
-    if (s->config.audit != NULL) {
+    if (s->config.audit != nullptr) {
         pack_fields(&x->request, rpc_call_request(w->call));
     }
     x->proposal.done = canceled_write_done;
@@ -120,7 +120,7 @@ static void cancel_write(struct call_context *context)
         detach_write(w);
         return;
     }
-    admission_end(&w->admission, NULL);
+    admission_end(&w->admission, nullptr);
     node_cancel_proposal(service_of(w->call)->node, &w->proposal);
 }
 
@@ -128,9 +128,9 @@ void canceled_writes_stop(struct canceled_writes *ws)
 {
     struct canceled_write *x;
 
-    while ((x = LIST_FIRST(&ws->canceled)) != NULL) {
+    while ((x = LIST_FIRST(&ws->canceled)) != nullptr) {
         node_cancel_proposal(x->service->node, &x->proposal);
-        x->proposal.done(&x->proposal, ST_TIMEOUT, NULL);
+        x->proposal.done(&x->proposal, ST_TIMEOUT, nullptr);
     }
 }
 
@@ -138,7 +138,7 @@ bool write_is_in_flight(const struct rpc_call *c)
 {
     const struct call_context *w = rpc_call_context(c);
 
-    return rpc_call_method(c)->on_close == service_closed && w != NULL &&
+    return rpc_call_method(c)->on_close == service_closed && w != nullptr &&
            w->cancel == cancel_write &&
            node_proposal_is_sent(&((const struct write_call *)w)->proposal);
 }
@@ -150,7 +150,7 @@ static enum rpc_outcome outcome_of(enum status st,
 {
     /* Without a result, this member has not applied the write. Only after a
      * timeout may the write still take effect (see struct node_proposal). */
-    if (result == NULL) {
+    if (result == nullptr) {
         return status_class(st) == CLASS_UNCERTAIN ? RPC_OUTCOME_UNKNOWN
                                                    : RPC_OUTCOME_NOT_APPLIED;
     }
@@ -182,12 +182,12 @@ static void write_done(struct node_proposal *p, enum status st,
 {
     struct write_call *w = CONTAINER_OF(p, struct write_call, proposal);
 
-    rpc_call_set_context(w->call, NULL);
+    rpc_call_set_context(w->call, nullptr);
     admission_end(&w->admission, result);
     write_set_outcome(w->call, st, result);
-    if (st != ST_OK && (result == NULL || !w->takes_any_result)) {
-        service_fail(w->call, st, result != NULL ? result->text : NULL);
-    } else if (w->reply != NULL) {
+    if (st != ST_OK && (result == nullptr || !w->takes_any_result)) {
+        service_fail(w->call, st, result != nullptr ? result->text : nullptr);
+    } else if (w->reply != nullptr) {
         w->reply(w->call, result);
     } else {
         w->reply_members(w->call, w->member);

@@ -37,7 +37,7 @@ static const struct raft_entry *entry_at(const struct member_log *log,
     const struct raft_store_content *c = &log->read.log;
 
     if (index <= c->first_prev_index || index > last_index(log)) {
-        return NULL;
+        return nullptr;
     }
     return &c->entries[index - c->first_prev_index - 1];
 }
@@ -48,7 +48,7 @@ static const struct raft_entry *verified_at(const struct member_log *log,
 {
     bool is_verified = log->read.has_end && index >= log->read.wanted;
 
-    return is_verified ? entry_at(log, index) : NULL;
+    return is_verified ? entry_at(log, index) : nullptr;
 }
 
 /* The term of the last entry. If that entry is corrupt, the result is the term
@@ -231,7 +231,7 @@ void logs_record_state(struct logs *logs, struct member_log *log,
     ARRAY_APPEND(logs->applied, logs->n_applied,
                  (struct entry_id){state->index, state->checksum});
     if (state->index > last_index(log) ||
-        (e != NULL && e->checksum != state->checksum)) {
+        (e != nullptr && e->checksum != state->checksum)) {
         mark_end_uncertain(
             log, "the log is missing an entry that was applied to state.db");
     }
@@ -306,7 +306,7 @@ static bool has_entry(const struct member_log *log,
 {
     const struct raft_entry *e = verified_at(log, p->index);
 
-    return e != NULL && e->checksum == p->checksum;
+    return e != nullptr && e->checksum == p->checksum;
 }
 
 /* An entry that a majority has stored in the term of that entry is committed.
@@ -355,7 +355,7 @@ static void advance(const struct logs *logs, const struct member_log *log,
     struct log_position next = *p;
     const struct raft_entry *e;
 
-    while ((e = entry_at(log, next.index + 1)) != NULL &&
+    while ((e = entry_at(log, next.index + 1)) != nullptr &&
            raft_entry_checksum(next.checksum, e) == e->checksum) {
         next = (struct log_position){e->index, e->term, e->checksum,
                                      e->type == RAFT_ENTRY_CONFIG

@@ -52,10 +52,10 @@ static int usage_error(void)
 int main(int argc, char **argv)
 {
     static const struct option flags[] = {
-        {"output", required_argument, NULL, 'o'},
-        {"accept-loss", no_argument, NULL, 'a'},
-        {"help", no_argument, NULL, 'h'},
-        {"version", no_argument, NULL, 'v'},
+        {"output", required_argument, nullptr, 'o'},
+        {"accept-loss", no_argument, nullptr, 'a'},
+        {"help", no_argument, nullptr, 'h'},
+        {"version", no_argument, nullptr, 'v'},
         {}};
     struct salvage_options o = {};
     int flag;
@@ -81,7 +81,7 @@ int main(int argc, char **argv)
             return usage_error();
         }
     }
-    if (o.output == NULL || optind == argc) {
+    if (o.output == nullptr || optind == argc) {
         return usage_error();
     }
     o.sources = argv + optind;

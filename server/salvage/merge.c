@@ -163,20 +163,20 @@ static const struct row *select_row(const struct search *s,
         (first->table == T_REVISIONS || first->table == T_REVMETA) &&
         first->numbers[0] > s->state->revision;
 
-    if (g->chosen != NULL || is_too_new ||
+    if (g->chosen != nullptr || is_too_new ||
         (f->is_only_for_gaps && !g->is_in_gap) ||
         (f->omits_obsolete && g->obsolete_at <= s->state->compacted)) {
-        return NULL;
+        return nullptr;
     }
     for (size_t i = 0; i < g->n_copies; i++) {
         const struct row *r = g->copies[i];
 
-        if ((f->donor == NULL || r->file == f->donor) &&
+        if ((f->donor == nullptr || r->file == f->donor) &&
             r->found_by <= f->found_by) {
             return with_value(g, r);
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Returns the sum of the rows that f selects from table t, and chooses them if
@@ -190,9 +190,9 @@ static uint64_t fill_table(struct search *s, enum table_id t,
     for (size_t i = m->table_start[t]; i < m->table_start[t + 1]; i++) {
         const struct row *r = select_row(s, &m->groups[i], f);
 
-        if (r != NULL) {
+        if (r != nullptr) {
             sum += r->checksum;
-            m->groups[i].chosen = is_final ? r : NULL;
+            m->groups[i].chosen = is_final ? r : nullptr;
         }
     }
     return sum;
@@ -219,7 +219,7 @@ static void list_fillings(struct search *s, enum table_id t,
     struct filling f = {.is_only_for_gaps = is_only_for_gaps};
 
     for (size_t i = 0; i <= m->n_files; i++) {
-        f.donor = i < m->n_files ? m->files[i] : NULL;
+        f.donor = i < m->n_files ? m->files[i] : nullptr;
         for (f.found_by = 0; f.found_by <= FOUND_BY_SEARCH; f.found_by++) {
             f.omits_obsolete = true;
             add_filling(s, t, f);
@@ -279,7 +279,7 @@ static void mark_gaps(struct merge *m, enum table_id t,
     for (size_t i = m->table_start[t + 1]; i > m->table_start[t]; i--) {
         struct group *g = &m->groups[i - 1];
 
-        g->chosen = NULL;
+        g->chosen = nullptr;
         g->is_in_gap = is_in_gap;
         for (size_t k = 0; k < g->n_copies; k++) {
             const struct row *r = g->copies[k];

@@ -35,7 +35,7 @@ void output_backup(const char *path, const char *state_path, bool is_stale)
     struct exporter *e = export_new(state_path, is_stale);
     EVP_MD_CTX *hash = EVP_MD_CTX_new();
     bool is_hashed =
-        hash != NULL && EVP_DigestInit_ex(hash, EVP_sha256(), NULL) == 1;
+        hash != nullptr && EVP_DigestInit_ex(hash, EVP_sha256(), nullptr) == 1;
     uint8_t chunk[CHUNK_BYTES];
     unsigned hash_size;
     struct outfile out;

@@ -399,7 +399,7 @@ static bool take_range(struct tree_page *t, size_t start, size_t end,
                        size_t *n_taken)
 {
     if (start >= end || end > PAGE_BYTES ||
-        memchr(t->is_taken + start, 1, end - start) != NULL) {
+        memchr(t->is_taken + start, 1, end - start) != nullptr) {
         return false;
     }
     memset(t->is_taken + start, 1, end - start);

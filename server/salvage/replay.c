@@ -149,7 +149,7 @@ static bool lacks_value_of_lock(const struct replay *r)
 
     for (size_t i = 0; i < r->n_lost; i++) {
         if (is_current(r, r->lost[i], &pair) &&
-            lock_is_key(pair.key, pair.lease, NULL)) {
+            lock_is_key(pair.key, pair.lease, nullptr)) {
             return true;
         }
     }
@@ -169,7 +169,7 @@ static bool apply_entries(struct replay *r, const struct continuation *c)
         n_applied++;
     }
     changes = applier_take_changes(r->applier);
-    if (changes != NULL) {
+    if (changes != nullptr) {
         changeset_free(r->rows); /* it is empty: the copied rows are written */
         r->rows = changes;
         write_rows(r);
@@ -214,13 +214,13 @@ struct replayed replay_to(const char *path, const struct merge *m,
 
     /* SQLite discards a leftover WAL when it creates the file. */
     files_remove_unsynced(path);
-    if (statedb_open(path, NULL, 0, 0, &r.db, error, sizeof(error)) !=
+    if (statedb_open(path, nullptr, 0, 0, &r.db, error, sizeof(error)) !=
         STATEDB_OK) {
         log_die("%s", error);
     }
     begin_rows(&r, &base->position.state);
     for (size_t i = 0; i < m->n_groups; i++) {
-        if (m->groups[i].chosen != NULL) {
+        if (m->groups[i].chosen != nullptr) {
             copy_row(&r, m->groups[i].chosen);
         }
     }

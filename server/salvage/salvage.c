@@ -21,7 +21,7 @@
  * then the new state. */
 #define SCRATCH "temporary.db"
 
-static const char *const no_names[] = {NULL};
+static const char *const no_names[] = {nullptr};
 
 /* A state file, read with some of the frames of its WAL. */
 struct view {
@@ -98,10 +98,10 @@ static void add_state(void *context, const char *path)
 
 static bool has_databases(const char *directory)
 {
-    static const char *const names[] = {"raft.db*", "state.db*", NULL};
+    static const char *const names[] = {"raft.db*", "state.db*", nullptr};
     char *name;
     int error = files_find(directory, names, no_names, &name);
-    bool is_found = name != NULL;
+    bool is_found = name != nullptr;
 
     if (error != 0) {
         log_die("cannot read %s: %s", directory, strerror(error));
@@ -113,7 +113,7 @@ static bool has_databases(const char *directory)
 static void add_source(struct salvage *s, const char *source)
 {
     static const char *const names[] = {"state.db", "state.db.corrupt-*[0-9]",
-                                        NULL};
+                                        nullptr};
     char *member_dir = options_member_dir(source), *why;
     const char *directory = has_databases(member_dir) ? member_dir : source;
     int lock, error;
@@ -123,7 +123,7 @@ static void add_source(struct salvage *s, const char *source)
     }
     /* No member may be running there. */
     why = claim_lock_to_read(directory, &lock);
-    if (why != NULL) {
+    if (why != nullptr) {
         log_die("%s", why);
     }
     check_cluster(s, directory,
@@ -186,7 +186,7 @@ static void read_sources(struct salvage *s, const struct salvage_options *o)
 static bool lacks_values(const struct merge *m)
 {
     for (size_t i = 0; i < m->n_groups; i++) {
-        if (m->groups[i].chosen != NULL && m->groups[i].chosen->lacks_value) {
+        if (m->groups[i].chosen != nullptr && m->groups[i].chosen->lacks_value) {
             return true;
         }
     }
@@ -290,9 +290,9 @@ static enum salvage_status finish_unverified(const struct salvage *s,
  * Only the files of an interrupted run may be there. */
 static void create_output(const char *directory)
 {
-    static const char *const all[] = {"[!.]*", NULL};
-    static const char *const leftovers[] = {SCRATCH "*", NULL};
-    char *name = NULL;
+    static const char *const all[] = {"[!.]*", nullptr};
+    static const char *const leftovers[] = {SCRATCH "*", nullptr};
+    char *name = nullptr;
     int error = files_make_directory(directory);
 
     if (error == 0) {
@@ -301,7 +301,7 @@ static void create_output(const char *directory)
     if (error != 0) {
         log_die("cannot create %s: %s", directory, strerror(error));
     }
-    if (name != NULL) {
+    if (name != nullptr) {
         log_die("%s is not empty (it contains %s); use an empty or new "
                 "directory for --output",
                 directory, name);

@@ -331,7 +331,7 @@ static void find_rows(struct statefile *f)
             f->ends_with_gap[w.table] = w.is_in_gap;
         }
     }
-    pages_scan(f->pages, &(struct pages_visitor){take_scanned, NULL, &w});
+    pages_scan(f->pages, &(struct pages_visitor){take_scanned, nullptr, &w});
 }
 
 static void check_values(struct statefile *f)

@@ -71,7 +71,7 @@ struct backup {
 
 static void backup_free(struct backup *b)
 {
-    ASSERT(b->call == NULL && !b->job.is_busy);
+    ASSERT(b->call == nullptr && !b->job.is_busy);
     export_free(b->exporter);
     snapshot_copy_release(b->copy);
     EVP_MD_CTX_free(b->hash);
@@ -89,8 +89,8 @@ static void detach_call(struct backup *b)
         node_read_cancel(&b->read);
         b->is_reading_index = false;
     }
-    rpc_call_set_context(b->call, NULL);
-    b->call = NULL;
+    rpc_call_set_context(b->call, nullptr);
+    b->call = nullptr;
 }
 
 static void fail(struct backup *b, enum status st, const char *why)
@@ -140,7 +140,7 @@ static void finish(struct backup *b)
         b->owner->stats.backup_time = clock_wall_ms() / 1000;
     }
     detach_call(b);
-    rpc_call_finish(c, GRPC_OK, NULL);
+    rpc_call_finish(c, GRPC_OK, nullptr);
 }
 
 static struct backup *backup_of(struct file_job *j)
@@ -204,7 +204,7 @@ static void step_done(struct file_job *j)
     if (b->status == STATEDB_CORRUPT) {
         snapshot_copy_report_corruption(b->copy, export_error(b->exporter));
     }
-    if (b->call == NULL) {
+    if (b->call == nullptr) {
         return; /* the tick frees the backup */
     }
     if (b->status != STATEDB_OK) {
@@ -266,7 +266,7 @@ static void find_copy(struct backup *b)
     }
     b->copy =
         snapshot_copy_acquire(b->owner, b->wanted, COPY_FOR_BACKUPS, &failed);
-    if (b->copy != NULL) {
+    if (b->copy != nullptr) {
         /* The first step opens the file. The thread runs its jobs in order, so
          * a later request cannot unlink the file before that. */
         b->exporter = export_new(b->copy->path, b->is_stale);
@@ -327,7 +327,7 @@ void snapshots_send_backup(struct snapshots *s, struct rpc_call *c,
         rpc_call_fail_with(c, ST_BACKUP_FAILED, STALLED_TEXT);
         return;
     }
-    share = budget_open_client(&s->backup_shares, NULL, rpc_call_peer(c));
+    share = budget_open_client(&s->backup_shares, nullptr, rpc_call_peer(c));
     if (s->stopping || budget_available(share) == 0) {
         budget_close(share);
         if (!s->stopping) {
@@ -348,8 +348,8 @@ void snapshots_send_backup(struct snapshots *s, struct rpc_call *c,
     rpc_call_set_context(c, b);
     LIST_INSERT_HEAD(&s->backups, b, link);
     snapshots_wake(s); /* the tick runs until the backup is freed */
-    if (b->hash == NULL ||
-        EVP_DigestInit_ex(b->hash, EVP_sha256(), NULL) != 1) {
+    if (b->hash == nullptr ||
+        EVP_DigestInit_ex(b->hash, EVP_sha256(), nullptr) != 1) {
         fail(b, ST_BACKUP_FAILED, "pawl: SHA-256 is not available");
         return;
     }
@@ -360,7 +360,7 @@ void snapshots_backup_closed(struct rpc_call *c)
 {
     struct backup *b = rpc_call_context(c);
 
-    if (b != NULL) {
+    if (b != nullptr) {
         log_line(LOG_WARN,
                  "backup for %s was aborted after %" PRIu64
                  " bytes: the client canceled it or stopped reading",
@@ -375,7 +375,7 @@ void snapshots_backup_closed(struct rpc_call *c)
 static void close_exporter(struct file_job *j)
 {
     export_free(backup_of(j)->exporter);
-    backup_of(j)->exporter = NULL;
+    backup_of(j)->exporter = nullptr;
 }
 
 static void exporter_closed(struct file_job *j)
@@ -386,7 +386,7 @@ static void exporter_closed(struct file_job *j)
 /* Continue a backup whose call is still open, if it waits for the tick. */
 static void continue_backup(struct backup *b)
 {
-    bool has_copy = b->copy != NULL, has_index = b->wanted != 0;
+    bool has_copy = b->copy != nullptr, has_index = b->wanted != 0;
 
     if (node_disk_is_stalled(b->owner->parts.node)) {
         fail(b, ST_BACKUP_FAILED, STALLED_TEXT);
@@ -401,12 +401,12 @@ bool snapshot_backup_tick(struct snapshots *s)
 {
     struct backup *b, *next;
 
-    for (b = LIST_FIRST(&s->backups); b != NULL; b = next) {
+    for (b = LIST_FIRST(&s->backups); b != nullptr; b = next) {
         next = LIST_NEXT(b, link);
-        if (b->call != NULL) {
+        if (b->call != nullptr) {
             continue_backup(b); /* this may end the call */
         }
-        if (b->call == NULL && !b->job.is_busy) {
+        if (b->call == nullptr && !b->job.is_busy) {
             snapshots_submit(s, &b->job, close_exporter, exporter_closed);
         }
     }
@@ -418,7 +418,7 @@ void snapshot_backup_free(struct snapshots *s)
 {
     struct backup *b;
 
-    while ((b = LIST_FIRST(&s->backups)) != NULL) {
+    while ((b = LIST_FIRST(&s->backups)) != nullptr) {
         b->job.is_busy = false;
         backup_free(b);
     }

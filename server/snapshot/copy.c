@@ -44,7 +44,7 @@ static void copy_remove(struct file_job *j)
     if (c->fd >= 0) {
         close(c->fd);
     }
-    if (c->path != NULL) {
+    if (c->path != nullptr) {
         /* If this call fails, the next start removes the file. */
         (void)unlink(c->path);
     }
@@ -54,9 +54,9 @@ static void copy_removed(struct file_job *j)
 {
     struct copy *c = CONTAINER_OF(j, struct copy, job);
 
-    ASSERT(c->n_users == 0 && c->steps == NULL);
+    ASSERT(c->n_users == 0 && c->steps == nullptr);
     if (c->owner->copy == c) {
-        c->owner->copy = NULL;
+        c->owner->copy = nullptr;
     } else {
         LIST_REMOVE(c, link);
     }
@@ -71,7 +71,7 @@ static void copy_unlink(struct file_job *j)
 
     if (unlink(c->path) == 0 || errno == ENOENT) {
         free(c->path);
-        c->path = NULL;
+        c->path = nullptr;
     }
 }
 
@@ -79,12 +79,12 @@ static void copy_unlinked(struct file_job *j)
 {
     struct copy *c = CONTAINER_OF(j, struct copy, job);
 
-    if (c->path != NULL) {
+    if (c->path != nullptr) {
         c->state = COPY_READY; /* the unlink failed: keep the name */
         return;
     }
     c->state = COPY_REPLACED;
-    c->owner->copy = NULL;
+    c->owner->copy = nullptr;
     LIST_INSERT_HEAD(&c->owner->replaced_copies, c, link);
 }
 
@@ -100,7 +100,7 @@ static void report_corrupt(struct copy *c)
 {
     struct snapshots *s = c->owner;
 
-    if (c->is_corrupt && s->config.on_state_corrupt != NULL) {
+    if (c->is_corrupt && s->config.on_state_corrupt != nullptr) {
         s->config.on_state_corrupt(s->config.context, c->error);
     }
 }
@@ -192,7 +192,7 @@ static bool move_to_temporary_file(struct copy *c)
 {
     const char *directory = getenv("TMPDIR");
     char *path = mem_printf("%s/pawl-backup-XXXXXX",
-                            directory != NULL ? directory : "/tmp");
+                            directory != nullptr ? directory : "/tmp");
     int fd = mkostemp(path, O_CLOEXEC);
 
     if (fd < 0) {
@@ -235,12 +235,12 @@ static void copy_step(void *context, struct statedb *db)
 {
     struct copy *c = context;
 
-    if (c->steps == NULL && !c->unwanted) {
+    if (c->steps == nullptr && !c->unwanted) {
         if (prepare_file(c, statedb_bytes(db))) {
             c->steps =
                 statedb_copy_begin(db, c->path, c->error, sizeof(c->error));
         }
-        c->step_ok = c->steps != NULL;
+        c->step_ok = c->steps != nullptr;
     } else if (!c->unwanted) {
         c->step_ok =
             files_have_space(c->path, 0, c->error, sizeof(c->error)) &&
@@ -249,7 +249,7 @@ static void copy_step(void *context, struct statedb *db)
     }
     if (c->all_done || c->unwanted || !c->step_ok) {
         statedb_copy_end(c->steps);
-        c->steps = NULL;
+        c->steps = nullptr;
     }
 }
 
@@ -259,11 +259,11 @@ static void copy_stepped(void *context)
     struct snapshots *s = c->owner;
 
     /* End the copy here, because the state thread has ended. */
-    if (c->steps != NULL && s->stopping) {
+    if (c->steps != nullptr && s->stopping) {
         statedb_copy_end(c->steps);
-        c->steps = NULL;
+        c->steps = nullptr;
     }
-    if (c->steps != NULL) { /* not done, and no error */
+    if (c->steps != nullptr) { /* not done, and no error */
         statethread_call(s->parts.statethread, copy_step, copy_stepped, c);
         return;
     }
@@ -320,8 +320,8 @@ struct copy *snapshot_copy_acquire(struct snapshots *s, raft_index from,
 {
     struct copy *c = s->copy;
 
-    *failed = c != NULL && c->failed && c->state != COPY_REMOVING;
-    if (c == NULL) {
+    *failed = c != nullptr && c->failed && c->state != COPY_REMOVING;
+    if (c == nullptr) {
         copy_begin(s, use);
     } else if (c->state == COPY_READY && !c->unwanted &&
                is_usable_for(c, from, use)) {
@@ -331,12 +331,12 @@ struct copy *snapshot_copy_acquire(struct snapshots *s, raft_index from,
         c->unwanted = true; /* the tick replaces it with a new copy */
     }
     s->copy->is_requested = true;
-    return NULL;
+    return nullptr;
 }
 
 void snapshot_copy_release(struct copy *c)
 {
-    if (c != NULL) {
+    if (c != nullptr) {
         ASSERT(c->n_users > 0);
         c->n_users--;
     }
@@ -368,7 +368,7 @@ void snapshot_copy_tick(struct snapshots *s, bool leading)
     bool is_requested;
 
     remove_replaced(s);
-    if (c == NULL || c->state == COPY_REMOVING) {
+    if (c == nullptr || c->state == COPY_REMOVING) {
         return;
     }
     is_requested = c->is_requested;
@@ -398,7 +398,7 @@ bool snapshots_want_space(const struct snapshots *s)
 
 bool snapshot_copy_is_in_progress(struct snapshots *s)
 {
-    if (s->copy == NULL || s->copy->state != COPY_COPYING) {
+    if (s->copy == nullptr || s->copy->state != COPY_COPYING) {
         return false;
     }
     s->copy->unwanted = true;
@@ -411,7 +411,7 @@ void snapshot_copy_retain_log(const struct snapshots *s)
 {
     const struct copy *c = s->copy;
     bool is_describing =
-        c != NULL && c->state == COPY_DESCRIBING && !c->failed && !c->unwanted;
+        c != nullptr && c->state == COPY_DESCRIBING && !c->failed && !c->unwanted;
 
     node_retain_log(s->parts.node,
                     snapshots_lower_index(s->needed_index,
@@ -420,7 +420,7 @@ void snapshot_copy_retain_log(const struct snapshots *s)
 
 void snapshot_copy_stop(struct snapshots *s)
 {
-    if (s->copy != NULL) {
+    if (s->copy != nullptr) {
         s->copy->unwanted = true;
     }
 }
@@ -429,8 +429,8 @@ void snapshot_copy_free(struct snapshots *s)
 {
     struct copy *c;
 
-    while ((c = s->copy) != NULL ||
-           (c = LIST_FIRST(&s->replaced_copies)) != NULL) {
+    while ((c = s->copy) != nullptr ||
+           (c = LIST_FIRST(&s->replaced_copies)) != nullptr) {
         copy_remove(&c->job);
         copy_removed(&c->job);
     }

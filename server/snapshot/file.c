@@ -120,7 +120,7 @@ static bool hash_file(const char *path, bool sync, uint64_t *size,
     *size = 0;
     if (fd >= 0 &&
         (!sync || (fsync(fd) == 0 && files_sync_directory(path) == 0)) &&
-        state != NULL && XXH3_128bits_reset(state) == XXH_OK) {
+        state != nullptr && XXH3_128bits_reset(state) == XXH_OK) {
         while ((n = snapshot_read(fd, *size, bytes, READ_BYTES)) > 0) {
             /* The update fails only if its input is NULL. */
             (void)XXH3_128bits_update(state, bytes, (size_t)n);
@@ -166,7 +166,7 @@ static bool read_header(const char *path, struct snapshot_header *h,
         "r.configuration, "
         "s.applied_checksum FROM state s, raft r WHERE s.one = 1 AND r.one = 1";
     sqlite3 *db;
-    sqlite3_stmt *stmt = NULL;
+    sqlite3_stmt *stmt = nullptr;
     struct stat st;
     bool ok = true;
 
@@ -250,9 +250,9 @@ static bool parse_header(const uint8_t *bytes, size_t size,
     if (checksum != snapshot_checksum(0, bytes, size)) {
         return false;
     }
-    m = pawl__peer__v1__snapshot_header__unpack(NULL, size, bytes);
-    ok = m != NULL && snapshot_header_decode(m, h);
-    pawl__peer__v1__snapshot_header__free_unpacked(m, NULL);
+    m = pawl__peer__v1__snapshot_header__unpack(nullptr, size, bytes);
+    ok = m != nullptr && snapshot_header_decode(m, h);
+    pawl__peer__v1__snapshot_header__free_unpacked(m, nullptr);
     return ok;
 }
 
@@ -403,9 +403,9 @@ static bool check_content(const char *path, const struct snapshot_header *h,
 static bool load(const char *path, uint64_t cluster_id, uint64_t member_id,
                  struct applier *into, char *error, size_t error_size)
 {
-    struct statedb *db = NULL;
+    struct statedb *db = nullptr;
     bool ok =
-        statedb_open(path, NULL, cluster_id, member_id, &db, error,
+        statedb_open(path, nullptr, cluster_id, member_id, &db, error,
                      error_size) == STATEDB_OK &&
         (statedb_load(db, into) == STATEDB_OK || FAIL("%s", statedb_error(db)));
 

@@ -134,12 +134,12 @@ static void clean_up(struct file_job *j)
 {
     struct incoming *in = incoming_of(j);
     bool is_large =
-        in->loaded != NULL && applier_memory_bytes(in->loaded) >= TRIM_BYTES;
+        in->loaded != nullptr && applier_memory_bytes(in->loaded) >= TRIM_BYTES;
 
     close_file(in);
     stall_timer_stop();
     applier_free(in->loaded);
-    in->loaded = NULL;
+    in->loaded = nullptr;
     /* Each thread has its own heap, so the next snapshot may not reuse the
      * memory of the old state. Unless that memory returns to the system, the
      * process would need space for three states. */
@@ -161,9 +161,9 @@ static void end_call(struct incoming *in, enum grpc_code code, const char *text)
 {
     struct rpc_call *c = in->call;
 
-    in->call = NULL;
-    if (c != NULL) {
-        rpc_call_set_context(c, NULL);
+    in->call = nullptr;
+    if (c != nullptr) {
+        rpc_call_set_context(c, nullptr);
         rpc_call_finish(c, code, text);
     }
 }
@@ -192,7 +192,7 @@ static void send_ack(struct incoming *in, bool with_hello, bool installed)
     Pawl__Peer__V1__SnapshotAck ack = PAWL__PEER__V1__SNAPSHOT_ACK__INIT;
     Pawl__Peer__V1__Hello hello;
 
-    if (in->call == NULL) {
+    if (in->call == nullptr) {
         return;
     }
     if (with_hello) {
@@ -242,7 +242,7 @@ static void installed(void *context)
         return;
     }
     if (!in->ok) {
-        node_restore_end(s->parts.node, false, NULL);
+        node_restore_end(s->parts.node, false, nullptr);
         end(in, GRPC_UNAVAILABLE, in->error, true);
         return;
     }
@@ -254,7 +254,7 @@ static void installed(void *context)
              " of term %" PRIu64 ", %" PRIu64 " bytes",
              in->from, in->header.index, in->header.term, in->header.size);
     send_ack(in, false, true);
-    end(in, GRPC_OK, NULL, true);
+    end(in, GRPC_OK, nullptr, true);
 }
 
 /* Begin the installation if the core and the state thread are ready for it.
@@ -291,7 +291,7 @@ static void begin_install(struct incoming *in)
     case RAFT_STALE_SNAPSHOT:
         /* This member has applied that entry from its log in the meantime. */
         send_ack(in, false, true);
-        end(in, GRPC_OK, NULL, true);
+        end(in, GRPC_OK, nullptr, true);
         break;
     default:
         end(in, GRPC_FAILED_PRECONDITION, raft_status_text(st), true);
@@ -419,7 +419,7 @@ static void remove_kept(void *context, const char *path)
  */
 static void reclaim_space(const struct incoming *in)
 {
-    static const char *const kept[] = {"state.db.corrupt-*", NULL};
+    static const char *const kept[] = {"state.db.corrupt-*", nullptr};
     char *copy = mem_strdup(in->owner->directory), *member_dir = dirname(copy);
     char ignored[SNAPSHOT_ERROR_BYTES];
     /* In addition to the quarantined files. */
@@ -429,7 +429,7 @@ static void reclaim_space(const struct incoming *in)
                                                      ignored, sizeof(ignored));
 
     if (is_listed && would_fit) {
-        (void)files_each(member_dir, kept, remove_kept, NULL);
+        (void)files_each(member_dir, kept, remove_kept, nullptr);
     }
     free(copy);
 }
@@ -502,7 +502,7 @@ static const char *check_chunk(const struct incoming *in,
         snapshot_checksum(m->offset, m->data.data, m->data.len)) {
         return "pawl: snapshot chunk checksum mismatch";
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Replace the data of the chunk by its uncompressed bytes, which are valid
@@ -511,7 +511,7 @@ static const char *check_chunk(const struct incoming *in,
 static bool decompress_chunk(struct incoming *in,
                              Pawl__Peer__V1__SnapshotChunk *m)
 {
-    if (in->uncompressed == NULL) {
+    if (in->uncompressed == nullptr) {
         in->uncompressed = mem_alloc(SNAPSHOT_CHUNK_BYTES, 1);
     }
     m->data.len = ZSTD_decompress(in->uncompressed, SNAPSHOT_CHUNK_BYTES,
@@ -528,7 +528,7 @@ static void take_chunk(struct incoming *in,
                             ? "pawl: cannot decompress the snapshot chunk"
                             : check_chunk(in, &m);
 
-    if (wrong != NULL) {
+    if (wrong != nullptr) {
         end(in, GRPC_DATA_LOSS, wrong, false);
         return;
     }
@@ -572,7 +572,7 @@ static void respond_installed(struct snapshots *s, struct rpc_call *c,
     ack.hello = &hello;
     ack.installed = true;
     rpc_call_send(c, &ack.base);
-    rpc_call_finish(c, GRPC_OK, NULL);
+    rpc_call_finish(c, GRPC_OK, nullptr);
 }
 
 /* End a transfer that is still receiving, because a new stream has arrived. The
@@ -581,7 +581,7 @@ static void replace_stream(struct snapshots *s)
 {
     struct incoming *in = s->incoming;
 
-    if (in != NULL && !in->has_ended && in->state <= RECEIVING) {
+    if (in != nullptr && !in->has_ended && in->state <= RECEIVING) {
         end(in, GRPC_ABORTED, "pawl: superseded by a newer snapshot stream",
             false);
     }
@@ -596,7 +596,7 @@ static void on_first(struct snapshots *s, struct rpc_call *c,
     if (from == 0) {
         return; /* peers_accept_hello() has rejected the call. */
     }
-    if (m->header == NULL || !snapshot_header_decode(m->header, &header)) {
+    if (m->header == nullptr || !snapshot_header_decode(m->header, &header)) {
         reject(s, c, from, GRPC_INVALID_ARGUMENT,
                "pawl: a snapshot stream must begin with a header");
         return;
@@ -605,7 +605,7 @@ static void on_first(struct snapshots *s, struct rpc_call *c,
         respond_installed(s, c, from); /* this member has that entry (D5) */
     } else if (node_has_lost_files(s->parts.node)) {
         reject(s, c, from, GRPC_UNAVAILABLE, "pawl: " NODE_LOST_FILES_TEXT);
-    } else if (s->stopping || s->incoming != NULL) {
+    } else if (s->stopping || s->incoming != nullptr) {
         replace_stream(s);
         reject(s, c, from, GRPC_UNAVAILABLE,
                "pawl: another snapshot is being received");
@@ -622,7 +622,7 @@ static void on_chunk(struct rpc_call *c, const ProtobufCMessage *m)
         (const Pawl__Peer__V1__SnapshotChunk *)m;
     struct incoming *in = rpc_call_context(c);
 
-    if (in == NULL) {
+    if (in == nullptr) {
         on_first(rpc_call_service(c), c, chunk);
     } else {
         take_chunk(in, chunk);
@@ -636,10 +636,10 @@ static void on_lost(struct rpc_call *c)
 {
     struct incoming *in = rpc_call_context(c);
 
-    if (in == NULL) {
+    if (in == nullptr) {
         return;
     }
-    in->call = NULL;
+    in->call = nullptr;
     if (in->state <= RECEIVING && !in->has_ended) {
         end(in, GRPC_CANCELLED, "the connection was lost", false);
     }
@@ -694,13 +694,13 @@ bool snapshot_receiver_tick(struct snapshots *s)
 {
     struct incoming *in = s->incoming;
 
-    if (in == NULL) {
+    if (in == nullptr) {
         return remove_obsolete_partial(s);
     }
     if (in->has_ended && !in->busy) {
         s->partial_index = in->must_discard ? 0 : in->header.index;
         incoming_free(in);
-        s->incoming = NULL;
+        s->incoming = nullptr;
         return false;
     }
     if (in->state == VERIFIED && !in->has_ended) {
@@ -722,8 +722,8 @@ const char *snapshots_progress(const struct snapshots *s, struct arena *arena)
 {
     const struct incoming *in = s->incoming;
 
-    if (in == NULL || in->has_ended || in->state == OPENING) {
-        return NULL;
+    if (in == nullptr || in->has_ended || in->state == OPENING) {
+        return nullptr;
     }
     if (in->state != RECEIVING) {
         return "verifying and loading a snapshot";
@@ -735,7 +735,7 @@ const char *snapshots_progress(const struct snapshots *s, struct arena *arena)
 
 void snapshot_receiver_stop(struct snapshots *s)
 {
-    if (s->incoming != NULL) {
+    if (s->incoming != nullptr) {
         end_call(s->incoming, GRPC_UNAVAILABLE,
                  "pawl: this member is shutting down");
     }
@@ -743,7 +743,7 @@ void snapshot_receiver_stop(struct snapshots *s)
 
 void snapshot_receiver_free(struct snapshots *s)
 {
-    if (s->incoming != NULL) {
+    if (s->incoming != nullptr) {
         incoming_free(s->incoming);
     }
 }

@@ -129,8 +129,8 @@ static void set_state(struct transfer *t, enum transfer_state next)
     };
 
     ASSERT((allowed_from[next] & 1u << t->state) != 0);
-    ASSERT(next != DELEGATED || (is_requested_by_raft(t) && t->copy == NULL));
-    ASSERT((next != OPENING && next != SENDING) || t->copy != NULL);
+    ASSERT(next != DELEGATED || (is_requested_by_raft(t) && t->copy == nullptr));
+    ASSERT((next != OPENING && next != SENDING) || t->copy != nullptr);
     t->state = next;
 }
 
@@ -196,18 +196,18 @@ static void fail_transfer(struct transfer *t, const char *why)
 static void end_call(struct transfer *t)
 {
     ASSERT(has_ended(t) && !t->job.is_busy);
-    if (t->call != NULL) {
+    if (t->call != nullptr) {
         rpc_call_cancel(t->call);
     }
     rpc_channel_free(t->channel);
-    t->channel = NULL;
+    t->channel = nullptr;
     snapshot_copy_release(t->copy);
-    t->copy = NULL;
+    t->copy = nullptr;
     ZSTD_freeCCtx(t->compressor);
-    t->compressor = NULL;
+    t->compressor = nullptr;
     free(t->chunk);
     free(t->compressed);
-    t->chunk = t->compressed = NULL;
+    t->chunk = t->compressed = nullptr;
 }
 
 static void transfer_free(struct transfer *t)
@@ -332,8 +332,8 @@ static void on_close(struct rpc_call *c, enum grpc_code code, const char *text,
     /* It does not matter whether the receiver has processed the call, because
      * the receiver reports where to resume. */
     (void)maybe_processed;
-    t->call = NULL;
-    fail_transfer(t, text != NULL ? text : "the connection was lost");
+    t->call = nullptr;
+    fail_transfer(t, text != nullptr ? text : "the connection was lost");
 }
 
 static const struct rpc_call_events events = {
@@ -349,7 +349,7 @@ static void open_stream(struct transfer *t)
     Pawl__Peer__V1__Hello hello;
 
     t->channel = peers_open_channel(s->parts.peers, t->to);
-    if (t->channel == NULL) {
+    if (t->channel == nullptr) {
         fail_transfer(t, "the member's address is unknown");
         return;
     }
@@ -357,9 +357,9 @@ static void open_stream(struct transfer *t)
     t->chunk = mem_alloc(SNAPSHOT_CHUNK_BYTES, 1);
     t->compressed = mem_alloc(SNAPSHOT_CHUNK_BYTES, 1);
     t->compressor = ZSTD_createCCtx();
-    ASSERT(t->compressor != NULL);
+    ASSERT(t->compressor != nullptr);
     t->call = rpc_call_start(t->channel, "/pawl.peer.v1.Peer/Snapshot",
-                             &pawl__peer__v1__snapshot_ack__descriptor, NULL, 0,
+                             &pawl__peer__v1__snapshot_ack__descriptor, nullptr, 0,
                              0, &events, t);
     peers_hello(s->parts.peers, t->to, &hello);
     snapshot_header_encode(&t->copy->header, &header);
@@ -447,10 +447,10 @@ void snapshots_on_delegated(struct snapshots *s, raft_id to,
 {
     struct transfer *t = find_delegated(s, to);
 
-    if (t != NULL && installed != 0) {
+    if (t != nullptr && installed != 0) {
         t->index = installed;
         end(t, INSTALLED);
-    } else if (t != NULL && t->n_unanswered > 0) {
+    } else if (t != nullptr && t->n_unanswered > 0) {
         t->n_unanswered--;
     }
 }
@@ -478,7 +478,7 @@ static void find_copy(struct transfer *t)
         return;
     }
     t->copy = snapshot_copy_acquire(s, t->min_index, COPY_FOR_MEMBERS, &failed);
-    if (t->copy != NULL) {
+    if (t->copy != nullptr) {
         t->index = t->copy->header.index;
         open_stream(t);
     } else if (failed && is_requested_by_raft(t) && !s->copy->is_corrupt) {
@@ -530,7 +530,7 @@ void snapshots_send(void *context, const raft_id *members, size_t n)
     struct snapshots *s = context;
 
     for (size_t i = 0; i < n && !s->stopping; i++) {
-        if (find_delegated(s, members[i]) == NULL) {
+        if (find_delegated(s, members[i]) == nullptr) {
             transfer_begin(s, members[i], 0);
         }
     }
@@ -609,7 +609,7 @@ bool snapshot_sender_tick(struct snapshots *s, bool leading)
 {
     struct transfer *t, *next;
 
-    for (t = LIST_FIRST(&s->transfers); t != NULL; t = next) {
+    for (t = LIST_FIRST(&s->transfers); t != nullptr; t = next) {
         next = LIST_NEXT(t, link);
         transfer_tick(t, leading);
         if (has_ended(t) && !t->job.is_busy) {
@@ -626,7 +626,7 @@ void snapshot_sender_stop(struct snapshots *s)
 {
     struct transfer *t, *next;
 
-    for (t = LIST_FIRST(&s->transfers); t != NULL; t = next) {
+    for (t = LIST_FIRST(&s->transfers); t != nullptr; t = next) {
         next = LIST_NEXT(t, link);
         if (!has_ended(t)) {
             end(t, FAILED);
@@ -642,7 +642,7 @@ void snapshot_sender_free(struct snapshots *s)
 {
     struct transfer *t;
 
-    while ((t = LIST_FIRST(&s->transfers)) != NULL) {
+    while ((t = LIST_FIRST(&s->transfers)) != nullptr) {
         transfer_free(t);
     }
 }

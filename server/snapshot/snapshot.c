@@ -31,7 +31,7 @@ static void on_timer(void *context)
     snapshot_copy_tick(s, leading);
     s->needed_index = snapshot_sender_needed_index(s);
     snapshot_copy_retain_log(s);
-    if (snapshot_receiver_tick(s) || sending || s->copy != NULL ||
+    if (snapshot_receiver_tick(s) || sending || s->copy != nullptr ||
         !LIST_EMPTY(&s->replaced_copies)) {
         snapshots_wake(s);
         return;
@@ -65,7 +65,7 @@ struct snapshots *snapshots_new(const struct snapshots_config *config,
     s->parts = *parts;
     s->directory = mem_printf("%s/snapshot", config->member_dir);
     /* Clear member_dir, because it is borrowed only for this call. */
-    s->config.member_dir = NULL;
+    s->config.member_dir = nullptr;
     if (config->window_bytes == 0) {
         s->config.window_bytes = SNAPSHOT_WINDOW_BYTES;
     }
@@ -97,7 +97,7 @@ void snapshots_stop(struct snapshots *s)
 
 void snapshots_free(struct snapshots *s)
 {
-    if (s == NULL) {
+    if (s == nullptr) {
         return;
     }
     ASSERT(s->stopping);

@@ -22,7 +22,7 @@ struct walk {
     enum status status; /* the first status that was not ST_OK */
 };
 
-static const ProtobufCBinaryData none = {0, NULL};
+static const ProtobufCBinaryData none = {0, nullptr};
 
 /* ---- reporting one access ------------------------------------------------ */
 
@@ -303,7 +303,7 @@ static void on_pawl_leader(struct walk *w, const void *m)
  * it. */
 static void write_as_leader(struct walk *w, const V3electionpb__LeaderKey *l)
 {
-    if (l != NULL) {
+    if (l != nullptr) {
         report_range(w, AUTH_READ, l->key, none);
         report_range(w, AUTH_WRITE, l->key, none);
     }
@@ -338,10 +338,10 @@ struct access_policy {
     void (*each)(struct walk *w, const void *m);
 };
 
-const struct access_policy access_public = {ACCESS_PUBLIC, NULL};
-const struct access_policy access_user = {ACCESS_USER, NULL};
-const struct access_policy access_root = {ACCESS_ROOT, NULL};
-const struct access_policy access_unchecked = {ACCESS_UNCHECKED, NULL};
+const struct access_policy access_public = {ACCESS_PUBLIC, nullptr};
+const struct access_policy access_user = {ACCESS_USER, nullptr};
+const struct access_policy access_root = {ACCESS_ROOT, nullptr};
+const struct access_policy access_unchecked = {ACCESS_UNCHECKED, nullptr};
 const struct access_policy access_put = {ACCESS_KEYS, on_put};
 const struct access_policy access_delete_range = {ACCESS_KEYS, on_delete_range};
 const struct access_policy access_txn = {ACCESS_KEYS, on_txn};
@@ -368,17 +368,17 @@ static const struct row rows[] = {
     {ETCD(txn_request), ACCESS_KEYS, on_txn},
     {ETCD(delete_range_request), ACCESS_KEYS, on_delete_range},
     {ETCD(watch_request), ACCESS_KEYS, on_watch},
-    {ETCD(compaction_request), ACCESS_ROOT, NULL},
+    {ETCD(compaction_request), ACCESS_ROOT, nullptr},
     {PAWL(changes_request), ACCESS_KEYS, on_changes},
-    {PAWL(revision_at_request), ACCESS_USER, NULL},
+    {PAWL(revision_at_request), ACCESS_USER, nullptr},
 
-    {ETCD(lease_grant_request), ACCESS_USER, NULL},
+    {ETCD(lease_grant_request), ACCESS_USER, nullptr},
     {ETCD(lease_revoke_request), ACCESS_KEYS, on_revoke_request},
     {ETCD(lease_keep_alive_request), ACCESS_KEYS, on_keep_alive},
     {ETCD(lease_time_to_live_request), ACCESS_KEYS, on_time_to_live},
     {ETCD(lease_leases_request), ACCESS_KEYS, on_leases},
     /* The handler checks each lease as a keepalive. */
-    {PAWL(renew_request), ACCESS_USER, NULL},
+    {PAWL(renew_request), ACCESS_USER, nullptr},
 
     {PAWL(acquire_request), ACCESS_KEYS, on_acquire_request},
     {PAWL(release_request), ACCESS_KEYS, on_release_request},
@@ -386,8 +386,8 @@ static const struct row rows[] = {
     {PAWL(check_request), ACCESS_KEYS, on_check},
     {PAWL(inspect_request), ACCESS_KEYS, on_inspect},
     /* The handler omits the locks that the user may not read. */
-    {PAWL(list_request), ACCESS_USER, NULL},
-    {PAWL(subscribe_request), ACCESS_USER, NULL},
+    {PAWL(list_request), ACCESS_USER, nullptr},
+    {PAWL(subscribe_request), ACCESS_USER, nullptr},
     {LOCK(lock_request), ACCESS_KEYS, on_lock},
     {LOCK(unlock_request), ACCESS_KEYS, on_unlock},
     {ELECTION(campaign_request), ACCESS_KEYS, on_campaign},
@@ -396,47 +396,47 @@ static const struct row rows[] = {
     {ELECTION(leader_request), ACCESS_KEYS, on_leader},
     {PAWL(leader_request), ACCESS_KEYS, on_pawl_leader},
 
-    {PAWL(guard), ACCESS_ROOT, NULL},
-    {PAWL(remove_guard_request), ACCESS_ROOT, NULL},
-    {PAWL(list_guards_request), ACCESS_ROOT, NULL},
+    {PAWL(guard), ACCESS_ROOT, nullptr},
+    {PAWL(remove_guard_request), ACCESS_ROOT, nullptr},
+    {PAWL(list_guards_request), ACCESS_ROOT, nullptr},
 
-    {ETCD(member_list_request), ACCESS_USER, NULL},
-    {ETCD(member_add_request), ACCESS_ROOT, NULL},
-    {ETCD(member_remove_request), ACCESS_ROOT, NULL},
-    {ETCD(member_update_request), ACCESS_ROOT, NULL},
-    {ETCD(member_promote_request), ACCESS_ROOT, NULL},
-    {PAWL(add_request), ACCESS_ROOT, NULL},
-    {PAWL(replace_request), ACCESS_ROOT, NULL},
+    {ETCD(member_list_request), ACCESS_USER, nullptr},
+    {ETCD(member_add_request), ACCESS_ROOT, nullptr},
+    {ETCD(member_remove_request), ACCESS_ROOT, nullptr},
+    {ETCD(member_update_request), ACCESS_ROOT, nullptr},
+    {ETCD(member_promote_request), ACCESS_ROOT, nullptr},
+    {PAWL(add_request), ACCESS_ROOT, nullptr},
+    {PAWL(replace_request), ACCESS_ROOT, nullptr},
 
-    {ETCD(status_request), ACCESS_USER, NULL},
+    {ETCD(status_request), ACCESS_USER, nullptr},
     {ETCD(alarm_request), ACCESS_KEYS, on_alarm},
-    {ETCD(hash_request), ACCESS_ROOT, NULL},
-    {ETCD(hash_kvrequest), ACCESS_ROOT, NULL},
-    {ETCD(defragment_request), ACCESS_ROOT, NULL},
-    {ETCD(snapshot_request), ACCESS_ROOT, NULL},
-    {ETCD(move_leader_request), ACCESS_ROOT, NULL},
-    {ETCD(downgrade_request), ACCESS_ROOT, NULL},
-    {&grpc__health__v1__health_check_request__descriptor, ACCESS_PUBLIC, NULL},
+    {ETCD(hash_request), ACCESS_ROOT, nullptr},
+    {ETCD(hash_kvrequest), ACCESS_ROOT, nullptr},
+    {ETCD(defragment_request), ACCESS_ROOT, nullptr},
+    {ETCD(snapshot_request), ACCESS_ROOT, nullptr},
+    {ETCD(move_leader_request), ACCESS_ROOT, nullptr},
+    {ETCD(downgrade_request), ACCESS_ROOT, nullptr},
+    {&grpc__health__v1__health_check_request__descriptor, ACCESS_PUBLIC, nullptr},
 
     /* auth_apply() checks changes of users and roles again when they are
      * applied. The handlers let a user read its own record and its roles. */
-    {ETCD(authenticate_request), ACCESS_PUBLIC, NULL},
-    {ETCD(auth_status_request), ACCESS_PUBLIC, NULL},
-    {ETCD(auth_user_get_request), ACCESS_USER, NULL},
-    {ETCD(auth_role_get_request), ACCESS_USER, NULL},
-    {ETCD(auth_user_list_request), ACCESS_ROOT, NULL},
-    {ETCD(auth_role_list_request), ACCESS_ROOT, NULL},
-    {ETCD(auth_enable_request), ACCESS_ROOT, NULL},
-    {ETCD(auth_disable_request), ACCESS_ROOT, NULL},
-    {ETCD(auth_user_add_request), ACCESS_ROOT, NULL},
-    {ETCD(auth_user_delete_request), ACCESS_ROOT, NULL},
-    {ETCD(auth_user_change_password_request), ACCESS_ROOT, NULL},
-    {ETCD(auth_user_grant_role_request), ACCESS_ROOT, NULL},
-    {ETCD(auth_user_revoke_role_request), ACCESS_ROOT, NULL},
-    {ETCD(auth_role_add_request), ACCESS_ROOT, NULL},
-    {ETCD(auth_role_delete_request), ACCESS_ROOT, NULL},
-    {ETCD(auth_role_grant_permission_request), ACCESS_ROOT, NULL},
-    {ETCD(auth_role_revoke_permission_request), ACCESS_ROOT, NULL},
+    {ETCD(authenticate_request), ACCESS_PUBLIC, nullptr},
+    {ETCD(auth_status_request), ACCESS_PUBLIC, nullptr},
+    {ETCD(auth_user_get_request), ACCESS_USER, nullptr},
+    {ETCD(auth_role_get_request), ACCESS_USER, nullptr},
+    {ETCD(auth_user_list_request), ACCESS_ROOT, nullptr},
+    {ETCD(auth_role_list_request), ACCESS_ROOT, nullptr},
+    {ETCD(auth_enable_request), ACCESS_ROOT, nullptr},
+    {ETCD(auth_disable_request), ACCESS_ROOT, nullptr},
+    {ETCD(auth_user_add_request), ACCESS_ROOT, nullptr},
+    {ETCD(auth_user_delete_request), ACCESS_ROOT, nullptr},
+    {ETCD(auth_user_change_password_request), ACCESS_ROOT, nullptr},
+    {ETCD(auth_user_grant_role_request), ACCESS_ROOT, nullptr},
+    {ETCD(auth_user_revoke_role_request), ACCESS_ROOT, nullptr},
+    {ETCD(auth_role_add_request), ACCESS_ROOT, nullptr},
+    {ETCD(auth_role_delete_request), ACCESS_ROOT, nullptr},
+    {ETCD(auth_role_grant_permission_request), ACCESS_ROOT, nullptr},
+    {ETCD(auth_role_revoke_permission_request), ACCESS_ROOT, nullptr},
 };
 
 static struct access_policy policy_of(const ProtobufCMessageDescriptor *type)
@@ -446,7 +446,7 @@ static struct access_policy policy_of(const ProtobufCMessageDescriptor *type)
             return (struct access_policy){rows[i].rule, rows[i].each};
         }
     }
-    return (struct access_policy){ACCESS_UNKNOWN, NULL};
+    return (struct access_policy){ACCESS_UNKNOWN, nullptr};
 }
 
 /* Returns the message in the oneof of c. All its members are pointers to
@@ -461,7 +461,7 @@ static enum status walk_message(struct access_policy policy, const void *m,
 {
     struct walk w = {fn, context, ST_OK};
 
-    if (policy.each != NULL) {
+    if (policy.each != nullptr) {
         policy.each(&w, m);
     }
     return w.status;
@@ -503,8 +503,8 @@ static bool covers_lease(const struct access_state *s,
         const struct auth_range *r = auth_find_range(
             s->auth, u, a->kind == AUTH_READ ? AUTH_READ : AUTH_WRITE, key);
 
-        if (r == NULL || r->end.data == NULL) {
-            return r != NULL;
+        if (r == nullptr || r->end.data == nullptr) {
+            return r != nullptr;
         }
         key = r->end;
     }
@@ -525,7 +525,7 @@ static enum status check_lease(const struct decision *d, const struct access *a)
     bool is_read = a->kind == AUTH_READ;
     enum lease_verdict *verdict;
 
-    if (u->is_root || kept == NULL) {
+    if (u->is_root || kept == nullptr) {
         return ST_OK;
     }
     if (!is_read && lease_is_session_of_another(s->leases, a->lease, user)) {
@@ -602,9 +602,9 @@ enum status access_check_command(const struct access_state *s,
      * The user must be able to read the lock key that the fencing token names.
      * Otherwise the user could guess tokens.
      */
-    if (c->fence != NULL) {
+    if (c->fence != nullptr) {
         st = auth_check(s->auth, who, slice_of(c->fence->key),
-                        (struct slice){NULL, 0}, AUTH_READ);
+                        (struct slice){nullptr, 0}, AUTH_READ);
     }
     return st == ST_OK ? check_message(s, who, *policy, change_of(c)) : st;
 }

@@ -107,13 +107,13 @@ enum status command_guard(struct applier *a, const command *c,
 
     if (g.lock.size == 0) {
         out->guard_changed = guards_remove(&a->guards, g.prefix);
-    } else if (old == NULL || !slice_equal(old->prefix, g.prefix) ||
+    } else if (old == nullptr || !slice_equal(old->prefix, g.prefix) ||
                !slice_equal(old->lock, g.lock)) {
         st = guards_add(&a->guards, &g);
         out->guard_changed = st == ST_OK;
     }
     if (st == ST_GUARD_OVERLAP) {
-        ASSERT(old != NULL);
+        ASSERT(old != nullptr);
         out->text = command_describe_guard(st, old, arena);
     }
     if (out->guard_changed) {
@@ -180,7 +180,7 @@ enum status command_member_publish(struct applier *a, const command *c,
     struct member *known = members_find(&a->members, rq->id);
     struct member m;
 
-    if (known == NULL) {
+    if (known == nullptr) {
         out->text =
             arena_printf(arena, "pawl: not applied: member %llx not found",
                          (unsigned long long)rq->id);
@@ -239,7 +239,7 @@ void configuration_apply(struct applier *a, const struct raft_entry *e,
                                 .configuration = {e->data, e->size}},
         0);
     record_members(a, arena);
-    if (list != NULL && list->change != NULL) {
+    if (list != nullptr && list->change != nullptr) {
         out->member = list->change->member;
         out->incarnation = list->change->incarnation;
         out->request = list->change->request;

@@ -33,7 +33,7 @@
  * must not wait for the disk. */
 static bool is_lock_key(struct slice key, int64_t lease)
 {
-    return lock_is_key(key, lease, NULL);
+    return lock_is_key(key, lease, nullptr);
 }
 
 struct applier *applier_new(void)
@@ -60,7 +60,7 @@ void applier_set_self(struct applier *a, uint64_t member, uint64_t incarnation)
 
 void applier_free(struct applier *a)
 {
-    if (a == NULL) {
+    if (a == nullptr) {
         return;
     }
     kv_free(a->kv);
@@ -166,7 +166,7 @@ const struct members *applier_member_set(const struct applier *a)
 static const command *decode(const struct raft_entry *e, struct arena *arena)
 {
     if (e->type != RAFT_ENTRY_COMMAND) {
-        return NULL;
+        return nullptr;
     }
     return pawl__command__v1__command__unpack(&arena->allocator, e->size,
                                               e->data);
@@ -182,15 +182,15 @@ static bool first_step(struct applier *a, const struct raft_entry *e,
 
     ASSERT(e->term >= a->term);
     *out = (struct apply_result){.work = 1 + e->size / WORK_UNIT_BYTES,
-                                 .level = c != NULL ? c->level : 0};
+                                 .level = c != nullptr ? c->level : 0};
     if (out->level > a->level_max) {
         return false;
     }
-    if (c != NULL && a->wanted_index != e->index) {
+    if (c != nullptr && a->wanted_index != e->index) {
         const struct command_kind *kind = command_kind_of(c);
 
         a->wanted_index = e->index;
-        if (kind->want_values != NULL) {
+        if (kind->want_values != nullptr) {
             out->work += kind->want_values(a->kv, c);
         }
         previous_want(a->kv, c);
@@ -223,11 +223,11 @@ static void next_step(struct applier *a, size_t work_max, struct arena *arena,
                       struct apply_result *out)
 {
     out->work = 0;
-    out->lost_locks = NULL;
+    out->lost_locks = nullptr;
     kv_step(a->kv, work_max);
-    if (a->txn != NULL) {
+    if (a->txn != nullptr) {
         txn_continue(a->txn);
-        a->txn = a->txn->rest != NULL ? a->txn : NULL;
+        a->txn = a->txn->rest != nullptr ? a->txn : nullptr;
     } else if (a->revoking != 0) {
         command_continue_revoke(a, arena, out);
     }
@@ -245,14 +245,14 @@ static void end_revision(struct applier *a, struct arena *arena,
     if (!out->is_replay) {
         out->revision = after;
     }
-    if (a->sequenced != NULL) {
+    if (a->sequenced != nullptr) {
         session_record(a, before, arena, out);
     }
 }
 
 static bool has_work_left(const struct applier *a)
 {
-    return kv_is_deleting(a->kv) || a->txn != NULL || a->revoking != 0;
+    return kv_is_deleting(a->kv) || a->txn != nullptr || a->revoking != 0;
 }
 
 bool applier_step(struct applier *a, const struct raft_entry *e,
@@ -310,7 +310,7 @@ static bool look_ahead_at(struct applier *a, const command *c, raft_index index)
     if (c->level > a->level_max) {
         return false; /* its effect is unknown */
     }
-    return kind->lookahead == NULL || kind->lookahead(a->leases, c, index);
+    return kind->lookahead == nullptr || kind->lookahead(a->leases, c, index);
 }
 
 void applier_look_ahead(struct applier *a, const struct raft_entry *e)
@@ -321,7 +321,7 @@ void applier_look_ahead(struct applier *a, const struct raft_entry *e)
     ASSERT(e->index == applier_lookahead_index(a) + 1);
     arena_init(&arena);
     c = decode(e, &arena);
-    if (c == NULL || look_ahead_at(a, c, e->index)) {
+    if (c == nullptr || look_ahead_at(a, c, e->index)) {
         a->lookahead_index = e->index;
     }
     arena_release(&arena);
@@ -421,7 +421,7 @@ struct changeset *applier_take_changes(struct applier *a)
     struct changeset *taken = a->changes;
 
     if (!applier_has_changes(a)) {
-        return NULL;
+        return nullptr;
     }
     sessions_store(a);
     taken->index = a->taken = a->index;

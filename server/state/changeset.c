@@ -18,7 +18,7 @@
 #define FIELD(type, member)                                                    \
     {                                                                          \
         type, offsetof(struct changeset_row, member),                          \
-            sizeof(((struct changeset_row *)NULL)->member)                     \
+            sizeof(((struct changeset_row *)nullptr)->member)                     \
     }
 #define NUMBER(member) FIELD(FIELD_NUMBER, member)
 #define ID(member) FIELD(FIELD_ID, member)
@@ -75,10 +75,10 @@ void changeset_free(struct changeset *c)
 {
     struct changeset_page *page;
 
-    if (c == NULL) {
+    if (c == nullptr) {
         return;
     }
-    while ((page = STAILQ_FIRST(&c->pages)) != NULL) {
+    while ((page = STAILQ_FIRST(&c->pages)) != nullptr) {
         STAILQ_REMOVE_HEAD(&c->pages, link);
         free(page);
     }
@@ -211,10 +211,10 @@ static uint8_t *allocate_row(struct changeset *c, size_t size)
     struct changeset_page *page = c->last;
     size_t first = c->bytes == 0 ? PAGE_BYTES / 64 : PAGE_BYTES;
 
-    if (page == NULL || page->capacity - page->size < size) {
+    if (page == nullptr || page->capacity - page->size < size) {
         size_t capacity = size > first ? size : first;
 
-        page = mem_realloc(NULL, 1, sizeof(*page) + capacity); /* not zeroed */
+        page = mem_realloc(nullptr, 1, sizeof(*page) + capacity); /* not zeroed */
         page->size = 0;
         page->capacity = capacity;
         STAILQ_INSERT_TAIL(&c->pages, page, link);
@@ -275,12 +275,12 @@ bool changeset_next(const struct changeset *c, struct changeset_iterator *at,
     struct changeset_value values[CHANGESET_FIELDS_MAX] = {}, *v = values;
     enum changeset_kind kind;
 
-    if (at->page == NULL || at->at == at->page->size) {
-        const struct changeset_page *next = at->page == NULL
+    if (at->page == nullptr || at->at == at->page->size) {
+        const struct changeset_page *next = at->page == nullptr
                                                 ? STAILQ_FIRST(&c->pages)
                                                 : STAILQ_NEXT(at->page, link);
 
-        if (next == NULL) {
+        if (next == nullptr) {
             return false;
         }
         *at = (struct changeset_iterator){next, 0};

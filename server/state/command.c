@@ -27,14 +27,14 @@ size_t command_cost(const struct applier *a, const command *c)
 {
     const struct command_kind *kind = command_kind_of(c);
 
-    return kind->cost != NULL ? kind->cost(a, c) : 0;
+    return kind->cost != nullptr ? kind->cost(a, c) : 0;
 }
 
 int64_t command_lease_to_grant(const command *c)
 {
     const struct command_kind *kind = command_kind_of(c);
 
-    return kind->lease_to_grant != NULL ? kind->lease_to_grant(c) : 0;
+    return kind->lease_to_grant != nullptr ? kind->lease_to_grant(c) : 0;
 }
 
 /* ---- alarms -------------------------------------------------------------- */
@@ -123,7 +123,7 @@ static enum status check_guards(const struct applier *a, const command *c,
     if (a->guards.n == 0 || c->by_member) {
         return ST_OK;
     }
-    if (c->fence != NULL) {
+    if (c->fence != nullptr) {
         (void)lock_name_of_key(slice_of(c->fence->key), &w.lock);
     }
     if (access_each_of_command(command_kind_of(c)->access, c, check_access,
@@ -150,7 +150,7 @@ static enum status reject_write(void *context, const struct access *access)
 static bool only_reads(const command *c)
 {
     return c->change_case == PAWL__COMMAND__V1__COMMAND__CHANGE_TXN &&
-           access_each(&c->txn->base, reject_write, NULL) == ST_OK;
+           access_each(&c->txn->base, reject_write, nullptr) == ST_OK;
 }
 
 /* Checks the fencing token of the command against the holders of its lock. */
@@ -195,7 +195,7 @@ void command_apply(struct applier *a, const command *c, struct arena *arena,
     const struct access_state state = {a->auth, a->kv, a->leases};
     const struct command_kind *kind;
 
-    if (c == NULL) {
+    if (c == nullptr) {
         out->status = command_reject("the command is malformed", arena, out);
         return;
     }
@@ -208,14 +208,14 @@ void command_apply(struct applier *a, const command *c, struct arena *arena,
     out->status = access_check_command(&state, kind->access, c);
     /* The session is checked before the fencing token, so that a write that has
      * succeeded is replayed even if its lock has been lost since. */
-    if (out->status == ST_OK && c->sequence != NULL &&
+    if (out->status == ST_OK && c->sequence != nullptr &&
         !session_admit(a, c, arena, out)) {
         return;
     }
     if (out->status == ST_OK) {
         out->status = check_alarms(a, c, kind);
     }
-    if (out->status == ST_OK && c->fence != NULL) {
+    if (out->status == ST_OK && c->fence != nullptr) {
         out->status = check_fence(a, c, arena, out);
     }
     if (out->status == ST_OK) {

@@ -82,7 +82,7 @@ const struct guard *guards_find_overlap(const struct guards *gs,
     size_t i = guards_seek(gs, prefix);
 
     return i < gs->n && overlap(gs->list[i].prefix, prefix) ? &gs->list[i]
-                                                            : NULL;
+                                                            : nullptr;
 }
 
 /* Recomputes gs->next_lock. */
@@ -105,7 +105,7 @@ enum status guards_add(struct guards *gs, const struct guard *g)
     if (st != ST_OK) {
         return st;
     }
-    if (guards_find_overlap(gs, g->prefix) != NULL) {
+    if (guards_find_overlap(gs, g->prefix) != nullptr) {
         return ST_GUARD_OVERLAP;
     }
     if (gs->n == GUARDS_MAX) {

@@ -93,11 +93,11 @@ static enum status check_put_of_txn(void *context,
     if (st != ST_OK || !lock_is_key(slice_of(rq->key), rq->lease, &name)) {
         return st;
     }
-    if (t->locks == NULL) {
+    if (t->locks == nullptr) {
         t->locks = index_new();
     }
     name.size++; /* Include the slash, because the index allows no empty key. */
-    if (index_find(t->locks, name) != NULL) {
+    if (index_find(t->locks, name) != nullptr) {
         return ST_DUPLICATE_LOCK_KEY;
     }
     item = arena_alloc(t->arena, sizeof(*item));
@@ -123,9 +123,9 @@ enum status command_txn(struct applier *a, const command *c,
     };
     enum status st = txn_execute(&t, c->txn, &out->txn);
 
-    index_free(context.locks, NULL);
+    index_free(context.locks, nullptr);
     out->has_failed_comparison = st == ST_OK && !out->txn.response.succeeded;
-    a->txn = out->txn.rest != NULL ? &out->txn : NULL;
+    a->txn = out->txn.rest != nullptr ? &out->txn : nullptr;
     out->work += txn_work(&out->txn);
     return st;
 }

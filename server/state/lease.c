@@ -72,7 +72,7 @@ static void free_lease(void *item)
     struct lease *l = item;
     struct slot *s;
 
-    while ((s = SLIST_FIRST(&l->slots)) != NULL) {
+    while ((s = SLIST_FIRST(&l->slots)) != nullptr) {
         SLIST_REMOVE_HEAD(&l->slots, link);
         if (s->is_dirty) {
             LIST_REMOVE(s, dirty_link);
@@ -87,7 +87,7 @@ static void free_lease(void *item)
 
 void leases_free(struct leases *ls)
 {
-    if (ls == NULL) {
+    if (ls == nullptr) {
         return;
     }
     leases_cancel_claims(ls);
@@ -139,7 +139,7 @@ static struct slot *find_slot(const struct lease *l, int64_t slot)
 {
     struct slot *s = SLIST_FIRST(&l->slots);
 
-    while (s != NULL && s->kept.slot != slot) {
+    while (s != nullptr && s->kept.slot != slot) {
         s = SLIST_NEXT(s, link);
     }
     return s;
@@ -148,11 +148,11 @@ static struct slot *find_slot(const struct lease *l, int64_t slot)
 void lease_claim_assign(const struct lease_claim *claim, int64_t id,
                         int64_t slot)
 {
-    struct leases *ls = claim != NULL ? claim->leases : NULL;
-    struct lease *l = ls != NULL ? lease_find(ls, id) : NULL;
+    struct leases *ls = claim != nullptr ? claim->leases : nullptr;
+    struct lease *l = ls != nullptr ? lease_find(ls, id) : nullptr;
     struct budget **share;
 
-    if (l == NULL || (slot != 0 && find_slot(l, slot) == NULL)) {
+    if (l == nullptr || (slot != 0 && find_slot(l, slot) == nullptr)) {
         return;
     }
     share = slot != 0 ? &find_slot(l, slot)->share : &l->share;
@@ -167,12 +167,12 @@ static void cancel_claim(struct lease_claim *claim)
 {
     budget_subtract(claim->share, claim->n);
     LIST_REMOVE(claim, link);
-    claim->leases = NULL;
+    claim->leases = nullptr;
 }
 
 void lease_claim_free(struct lease_claim *claim)
 {
-    if (claim != NULL && claim->leases != NULL) {
+    if (claim != nullptr && claim->leases != nullptr) {
         cancel_claim(claim);
     }
     free(claim);
@@ -192,7 +192,7 @@ struct lease_access_cache *lease_access_cache(const struct leases *ls,
 {
     struct lease *l = lease_find(ls, id);
 
-    return l != NULL ? &l->access_cache : NULL;
+    return l != nullptr ? &l->access_cache : nullptr;
 }
 
 /* ---- replicated ---------------------------------------------------------- */
@@ -208,7 +208,7 @@ enum status lease_grant(struct leases *ls, int64_t id, int64_t ttl_s,
     if (ttl_s > LEASE_TTL_MAX_S) {
         return ST_LEASE_TTL_TOO_LARGE;
     }
-    if (lease_find(ls, id) != NULL) {
+    if (lease_find(ls, id) != nullptr) {
         return ST_LEASE_EXIST;
     }
     l = mem_alloc(1, sizeof(*l));
@@ -228,14 +228,14 @@ uint64_t lease_granted_index(const struct leases *ls, int64_t id)
 {
     const struct lease *l = lease_find(ls, id);
 
-    return l != NULL ? l->granted_index : 0;
+    return l != nullptr ? l->granted_index : 0;
 }
 
 void lease_orphan(struct leases *ls, int64_t id)
 {
     struct lease *l = lease_find(ls, id);
 
-    ASSERT(l != NULL);
+    ASSERT(l != nullptr);
     l->granted_index = LEASE_ORPHANED;
 }
 
@@ -243,14 +243,14 @@ bool lease_is_orphaned(const struct leases *ls, int64_t id)
 {
     const struct lease *l = lease_find(ls, id);
 
-    return l != NULL && l->granted_index == LEASE_ORPHANED;
+    return l != nullptr && l->granted_index == LEASE_ORPHANED;
 }
 
 enum status lease_revoke(struct leases *ls, int64_t id)
 {
     struct lease *l = lease_find(ls, id);
 
-    if (l == NULL) {
+    if (l == nullptr) {
         return ST_LEASE_NOT_FOUND;
     }
     ls->n_checkpointed -= l->checkpointed_ms != 0;
@@ -263,14 +263,14 @@ enum status lease_revoke(struct leases *ls, int64_t id)
 
 bool lease_exists(const struct leases *ls, int64_t id)
 {
-    return lease_find(ls, id) != NULL;
+    return lease_find(ls, id) != nullptr;
 }
 
 int64_t lease_ttl_s(const struct leases *ls, int64_t id)
 {
     const struct lease *l = lease_find(ls, id);
 
-    return l != NULL ? l->ttl_s : 0;
+    return l != nullptr ? l->ttl_s : 0;
 }
 
 void leases_set_time(struct leases *ls, uint64_t time_ms)
@@ -287,7 +287,7 @@ bool lease_checkpoint_expiry(struct leases *ls, int64_t id, uint64_t end_ms)
 {
     struct lease *l = lease_find(ls, id);
 
-    if (l == NULL) {
+    if (l == nullptr) {
         return false;
     }
     ls->n_checkpointed -= l->checkpointed_ms != 0;
@@ -301,7 +301,7 @@ uint64_t lease_checkpointed_expiry(const struct leases *ls, int64_t id)
 {
     const struct lease *l = lease_find(ls, id);
 
-    return l != NULL ? l->checkpointed_ms : 0;
+    return l != nullptr ? l->checkpointed_ms : 0;
 }
 
 static struct attachment *attachment_new(int64_t id, struct slice key)
@@ -331,9 +331,9 @@ void lease_attach(struct leases *ls, int64_t id, struct slice key)
     if (id == 0) {
         return;
     }
-    ASSERT(l != NULL);
+    ASSERT(l != nullptr);
     at = attachment_new(id, key);
-    if (index_find(ls->attachments, attachment_key(at)) != NULL) {
+    if (index_find(ls->attachments, attachment_key(at)) != nullptr) {
         free(at);
         return;
     }
@@ -353,12 +353,12 @@ void lease_detach(struct leases *ls, int64_t id, struct slice key)
     at = attachment_new(id, key);
     item = index_find(ls->attachments, attachment_key(at));
     free(at);
-    if (item != NULL) {
+    if (item != nullptr) {
         index_remove(ls->attachments, item);
         free(item);
     }
     l = lease_find(ls, id);
-    if (l != NULL) {
+    if (l != nullptr) {
         l->access_cache = (struct lease_access_cache){};
     }
 }
@@ -407,7 +407,7 @@ size_t lease_keys_from(const struct leases *ls, int64_t id, struct slice from,
     struct index_item *item;
     size_t n = 0;
 
-    if (lease_find(ls, id) == NULL) {
+    if (lease_find(ls, id) == nullptr) {
         return 0;
     }
     buffer_reserve(&start, LEASE_ID_BYTES + from.size);
@@ -415,7 +415,7 @@ size_t lease_keys_from(const struct leases *ls, int64_t id, struct slice from,
     start.size = LEASE_ID_BYTES;
     buffer_append(&start, from.data, from.size);
     item = index_seek(ls->attachments, slice_of_buffer(&start), true, &cursor);
-    while (n < n_max && item != NULL &&
+    while (n < n_max && item != nullptr &&
            memcmp(item->key, start.data, LEASE_ID_BYTES) == 0) {
         keys[n++] = (struct slice){item->key + LEASE_ID_BYTES,
                                    item->key_size - LEASE_ID_BYTES};
@@ -436,7 +436,7 @@ size_t leases_ids_from(const struct leases *ls, int64_t from, int64_t *ids,
     put_id(start, from);
     item = index_seek(ls->by_id, (struct slice){start, sizeof(start)}, true,
                       &cursor);
-    while (n < n_max && item != NULL) {
+    while (n < n_max && item != nullptr) {
         ids[n++] = ((struct lease *)item)->id;
         item = index_next(&cursor);
     }
@@ -449,7 +449,7 @@ void lease_set_owner(struct leases *ls, int64_t id, struct lease_owner owner)
 {
     struct lease *l = lease_find(ls, id);
 
-    ASSERT(l != NULL);
+    ASSERT(l != nullptr);
     l->owner = owner;
 }
 
@@ -457,7 +457,7 @@ struct lease_owner lease_owner(const struct leases *ls, int64_t id)
 {
     const struct lease *l = lease_find(ls, id);
 
-    return l != NULL ? l->owner : (struct lease_owner){};
+    return l != nullptr ? l->owner : (struct lease_owner){};
 }
 
 bool lease_is_session_of_another(const struct leases *ls, int64_t id,
@@ -465,7 +465,7 @@ bool lease_is_session_of_another(const struct leases *ls, int64_t id,
 {
     const struct lease *l = lease_find(ls, id);
 
-    return l != NULL && l->owner.user != 0 && l->owner.user != user &&
+    return l != nullptr && l->owner.user != 0 && l->owner.user != user &&
            (l->owner.wanted_session || l->used_slots != 0);
 }
 
@@ -473,16 +473,16 @@ uint64_t lease_used_slots(const struct leases *ls, int64_t id)
 {
     const struct lease *l = lease_find(ls, id);
 
-    return l != NULL ? l->used_slots : 0;
+    return l != nullptr ? l->used_slots : 0;
 }
 
 const struct lease_slot *lease_find_slot(const struct leases *ls, int64_t id,
                                          int64_t slot)
 {
     const struct lease *l = lease_find(ls, id);
-    const struct slot *s = l != NULL ? find_slot(l, slot) : NULL;
+    const struct slot *s = l != nullptr ? find_slot(l, slot) : nullptr;
 
-    return s != NULL ? &s->kept : NULL;
+    return s != nullptr ? &s->kept : nullptr;
 }
 
 static struct slot *add_slot(struct leases *ls, struct lease *l, int64_t slot)
@@ -506,18 +506,18 @@ bool lease_set_slot(struct leases *ls, const struct lease_slot *to,
     size_t size = to->outcome.size;
     struct slot *s;
 
-    if (l == NULL) {
+    if (l == nullptr) {
         return false;
     }
     s = find_slot(l, to->slot);
-    if (s == NULL) {
+    if (s == nullptr) {
         s = add_slot(ls, l, to->slot);
         ls->n_slots++;
     }
     free((void *)s->kept.outcome.data);
     s->kept = *to;
     s->kept.outcome.data =
-        size > 0 ? memcpy(mem_alloc(size, 1), to->outcome.data, size) : NULL;
+        size > 0 ? memcpy(mem_alloc(size, 1), to->outcome.data, size) : nullptr;
     if (!is_stored && !s->is_dirty) {
         s->is_dirty = true;
         LIST_INSERT_HEAD(&ls->dirty_slots, s, dirty_link);
@@ -529,8 +529,8 @@ const struct lease_slot *leases_take_dirty_slot(struct leases *ls)
 {
     struct slot *s = LIST_FIRST(&ls->dirty_slots);
 
-    if (s == NULL) {
-        return NULL;
+    if (s == nullptr) {
+        return nullptr;
     }
     LIST_REMOVE(s, dirty_link);
     s->is_dirty = false;

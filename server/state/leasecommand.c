@@ -106,7 +106,7 @@ static void report_if_holder(const struct applier *a, struct slice key,
         .owner = value.is_campaign ? "" : arena_printable(arena, value.owner),
         .reason = slice_take_prefix(&reason, LOCK_VALUE_PREFIX)
                       ? arena_printable(arena, reason)
-                      : NULL,
+                      : nullptr,
         .token = pair.create_revision,
         .lease = pair.lease,
         .ttl_s = lease_ttl_s(a->leases, pair.lease),
@@ -131,7 +131,7 @@ void command_continue_revoke(struct applier *a, struct arena *arena,
             if (kv_step_is_full(a->kv)) {
                 return;
             }
-            if (out->is_expiry && lock_is_key(keys[i], a->revoking, NULL)) {
+            if (out->is_expiry && lock_is_key(keys[i], a->revoking, nullptr)) {
                 report_if_holder(a, keys[i], (struct slice){}, arena, out);
             }
             kv_delete(a->kv, keys[i]);
@@ -456,7 +456,7 @@ enum status command_lock_release(struct applier *a, const command *c,
     bool is_unwanted;
 
     if (!kv_get(a->kv, key, &pair) || pair.create_revision != rq->token ||
-        !lock_is_key(key, pair.lease, NULL)) {
+        !lock_is_key(key, pair.lease, nullptr)) {
         /*
          * Release nothing: an old token must not release the lock of another
          * holder (I12), and a key that is not a lock key must not be deleted.

@@ -258,8 +258,8 @@ void leases_start_clock(struct leases *ls, uint64_t now_ms,
     ls->started_time_ms = ls->time_ms;
     ls->previous_leader_ms = previous_leader_ms;
     for (struct index_item *item =
-             index_seek(ls->by_id, (struct slice){NULL, 0}, true, &cursor);
-         item != NULL; item = index_next(&cursor)) {
+             index_seek(ls->by_id, (struct slice){nullptr, 0}, true, &cursor);
+         item != nullptr; item = index_next(&cursor)) {
         start_lease(ls, (struct lease *)item, now_ms, election_ms);
     }
 }
@@ -275,7 +275,7 @@ int64_t lease_renew(struct leases *ls, int64_t id, uint64_t now_ms)
 {
     struct lease *l = lease_find(ls, id);
 
-    if (l == NULL || !ls->clock_runs || l->granted_index == LEASE_ORPHANED) {
+    if (l == nullptr || !ls->clock_runs || l->granted_index == LEASE_ORPHANED) {
         return 0;
     }
     start_fresh(ls, now_ms);
@@ -301,7 +301,7 @@ bool lease_is_renewing(const struct leases *ls, int64_t id)
 {
     const struct lease *l = lease_find(ls, id);
 
-    return l != NULL && ls->clock_runs && l->renewing;
+    return l != nullptr && ls->clock_runs && l->renewing;
 }
 
 bool lease_renewal_is_logged(const struct leases *ls, int64_t id)
@@ -313,7 +313,7 @@ void lease_expect_revoke(struct leases *ls, int64_t id, uint64_t index)
 {
     struct lease *l = lease_find(ls, id);
 
-    if (l != NULL) {
+    if (l != nullptr) {
         l->expected_revoke = MAX(l->expected_revoke, index);
     }
 }
@@ -322,13 +322,13 @@ uint64_t lease_expected_revoke(const struct leases *ls, int64_t id)
 {
     const struct lease *l = lease_find(ls, id);
 
-    return l != NULL ? l->expected_revoke : 0;
+    return l != nullptr ? l->expected_revoke : 0;
 }
 
 bool lease_has_expired(const struct leases *ls, int64_t id, uint64_t now_ms)
 {
     const struct lease *l = lease_find(ls, id);
-    bool is_aging = l != NULL && ls->clock_runs && !l->fresh && !l->renewing;
+    bool is_aging = l != nullptr && ls->clock_runs && !l->fresh && !l->renewing;
 
     return is_aging && now_ms >= l->expiry_ms;
 }
@@ -337,7 +337,7 @@ int64_t lease_remaining_s(const struct leases *ls, int64_t id, uint64_t now_ms)
 {
     const struct lease *l = lease_find(ls, id);
 
-    if (l == NULL || !ls->clock_runs) {
+    if (l == nullptr || !ls->clock_runs) {
         return -1;
     }
     if (l->fresh) {
@@ -351,7 +351,7 @@ uint64_t lease_renewed_ms(const struct leases *ls, int64_t id)
 {
     const struct lease *l = lease_find(ls, id);
     bool is_known =
-        l != NULL && ls->clock_runs && !l->fresh && !l->is_inherited;
+        l != nullptr && ls->clock_runs && !l->fresh && !l->is_inherited;
 
     return is_known ? l->expiry_ms - ttl_ms(l) : 0;
 }
@@ -362,7 +362,7 @@ struct lease_expiry lease_expiry(const struct leases *ls, int64_t id,
     const struct lease *l = lease_find(ls, id);
     bool has_end;
 
-    ASSERT(l != NULL);
+    ASSERT(l != nullptr);
     has_end = ls->clock_runs && !l->fresh;
     return (struct lease_expiry){
         id, has_end ? l->expiry_ms : now_ms + ttl_ms(l), l->number};
@@ -398,7 +398,7 @@ void lease_expire_again(struct leases *ls, int64_t id, uint64_t due_ms)
 {
     struct lease *l = lease_find(ls, id);
 
-    if (l != NULL && ls->clock_runs && l->due_ms == NEVER) {
+    if (l != nullptr && ls->clock_runs && l->due_ms == NEVER) {
         set_due(ls, l, MAX(due_ms, l->expiry_ms));
     }
 }
@@ -430,7 +430,7 @@ void lease_mark_logged(struct leases *ls, int64_t id)
 {
     struct lease *l = lease_find(ls, id);
 
-    ASSERT(l != NULL && l->is_queued);
+    ASSERT(l != nullptr && l->is_queued);
     dequeue_checkpoint(ls, l);
     l->has_checkpoint = true;
 }

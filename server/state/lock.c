@@ -129,7 +129,7 @@ int64_t lock_lease_of_key(struct slice key)
     if (lock_name_of_key(key, &name) && key.size - name.size < SUFFIX_BYTES) {
         memcpy(digits, key.data + name.size + 1, key.size - name.size - 1);
     }
-    return strtoll(digits, NULL, 16);
+    return strtoll(digits, nullptr, 16);
 }
 
 bool lock_is_key(struct slice key, int64_t lease, struct slice *name)
@@ -145,7 +145,7 @@ bool lock_is_key(struct slice key, int64_t lease, struct slice *name)
         memcmp(key.data + key.size - size, suffix, size) != 0) {
         return false;
     }
-    if (name != NULL) {
+    if (name != nullptr) {
         *name = (struct slice){key.data, key.size - size};
     }
     return true;
@@ -222,8 +222,8 @@ enum status lock_check_put(const struct kv *kv,
     if (!kv_get(kv, key, &pair)) {
         return lock_check_key(key, rq->lease);
     }
-    is_lock_key = lock_is_key(key, pair.lease, NULL);
-    if (!rq->ignore_lease && lock_is_key(key, rq->lease, NULL) != is_lock_key) {
+    is_lock_key = lock_is_key(key, pair.lease, nullptr);
+    if (!rq->ignore_lease && lock_is_key(key, rq->lease, nullptr) != is_lock_key) {
         return ST_LOCK_LEASE_IMMUTABLE;
     }
     if (is_lock_key && !rq->ignore_value &&
@@ -247,7 +247,7 @@ struct locks *locks_new(void)
 
 void locks_free(struct locks *l)
 {
-    if (l != NULL) {
+    if (l != nullptr) {
         index_free(l->keys, free);
         index_free(l->locks, free);
         free(l);
@@ -269,7 +269,7 @@ static struct lock *seek_lock(const struct locks *l, struct slice from)
     struct lock *lock =
         (struct lock *)index_seek(l->locks, from, true, &cursor);
 
-    if (lock != NULL && slice_compare(name_of(lock), from) < 0) {
+    if (lock != nullptr && slice_compare(name_of(lock), from) < 0) {
         /* This happens only if from ends with a zero byte. */
         lock = (struct lock *)index_next(&cursor);
     }
@@ -280,7 +280,7 @@ static struct lock *find_lock(const struct locks *l, struct slice name)
 {
     struct lock *lock = seek_lock(l, name);
 
-    return lock != NULL && slice_equal(name_of(lock), name) ? lock : NULL;
+    return lock != nullptr && slice_equal(name_of(lock), name) ? lock : nullptr;
 }
 
 static struct slice make_sort_key(uint8_t sort_key[SORT_KEY_BYTES],
@@ -301,7 +301,7 @@ static struct queued_key *queued_key_of(const struct lock *lock,
 {
     struct queued_key *k = (struct queued_key *)item;
 
-    return k != NULL && k->lock == lock ? k : NULL;
+    return k != nullptr && k->lock == lock ? k : nullptr;
 }
 
 /* Returns the first key of the lock from (token, lease) on, or NULL. */
@@ -319,7 +319,7 @@ static struct queued_key *seek_key(const struct locks *l,
 
 static int64_t waiter_token(const struct lock *lock)
 {
-    return lock->first_waiter != NULL ? lock->first_waiter->token : INT64_MAX;
+    return lock->first_waiter != nullptr ? lock->first_waiter->token : INT64_MAX;
 }
 
 /* Returns true if a key with this mode, directly after the holders, may hold
@@ -345,7 +345,7 @@ static struct lock_key describe_key(const struct queued_key *k, bool holds)
 
 static void notify(const struct locks *l, const struct lock_event *event)
 {
-    if (l->listener.on_event != NULL) {
+    if (l->listener.on_event != nullptr) {
         l->listener.on_event(l->listener.context, event);
     }
 }
@@ -376,9 +376,9 @@ static void notify_end(const struct locks *l, const struct queued_key *k,
 /* Remove k from the list of waiters, if it is in that list. */
 static void stop_waiting(struct locks *l, struct queued_key *k)
 {
-    if (k->prev != NULL) {
+    if (k->prev != nullptr) {
         DL_DELETE(l->waiting, k);
-        k->prev = NULL;
+        k->prev = nullptr;
     }
 }
 
@@ -393,9 +393,9 @@ static void admit(struct locks *l, struct lock *lock, int64_t token,
     struct index_cursor cursor;
     struct queued_key *k = seek_key(l, lock, token, lease, &cursor);
     /* Without a waiter, k is new, and the listener gets no event for it. */
-    bool has_waited = lock->first_waiter != NULL;
+    bool has_waited = lock->first_waiter != nullptr;
 
-    while (k != NULL && has_capacity(lock, k->mode)) {
+    while (k != nullptr && has_capacity(lock, k->mode)) {
         k->since_s = time_s != 0 ? time_s : k->since_s;
         lock->mode = k->mode;
         lock->n_holders++;
@@ -408,7 +408,7 @@ static void admit(struct locks *l, struct lock *lock, int64_t token,
     }
     lock->first_waiter = k;
     ASSERT(lock->n_holders > 0 && lock->n_holders <= lock->mode);
-    ASSERT((k == NULL) == (lock->n_holders == lock->n_keys));
+    ASSERT((k == nullptr) == (lock->n_holders == lock->n_keys));
 }
 
 /* Returns the lock with this name, and creates it if necessary. */
@@ -416,7 +416,7 @@ static struct lock *get_lock(struct locks *l, struct slice name)
 {
     struct lock *lock = find_lock(l, name);
 
-    if (lock == NULL) {
+    if (lock == nullptr) {
         lock = mem_alloc(1, sizeof(*lock) + name.size + 1);
         memcpy(lock->name, name.data, name.size);
         lock->item = (struct index_item){lock->name, (uint32_t)name.size + 1,
@@ -458,7 +458,7 @@ static void add(struct locks *l, const struct kv_change *c, struct slice name,
 {
     struct lock *lock = insert(l, c, name, time_s);
 
-    if (lock->first_waiter == NULL) {
+    if (lock->first_waiter == nullptr) {
         admit(l, lock, c->create_revision, 0, time_s);
     }
 }
@@ -476,14 +476,14 @@ static void drop(struct locks *l, const struct kv_change *c, struct slice name,
     struct index_item *item;
     int64_t from, from_lease;
 
-    ASSERT(lock != NULL);
+    ASSERT(lock != nullptr);
     item = index_find(l->keys, make_sort_key(sort_key, lock->number,
                                              c->replaced.create_revision,
                                              c->previous_lease));
-    ASSERT(item != NULL);
+    ASSERT(item != nullptr);
     from = waiter_token(lock);
-    from_lease = lock->first_waiter != NULL ? lock->first_waiter->lease : 0;
-    if (lock->first_waiter == NULL ||
+    from_lease = lock->first_waiter != nullptr ? lock->first_waiter->lease : 0;
+    if (lock->first_waiter == nullptr ||
         memcmp(sort_key, lock->first_waiter->sort_key, SORT_KEY_BYTES) < 0) {
         lock->n_holders--;
         l->n_holders--;
@@ -538,9 +538,9 @@ void locks_loaded(struct locks *l)
 {
     struct index_cursor cursor;
     struct index_item *item =
-        index_seek(l->locks, (struct slice){NULL, 0}, true, &cursor);
+        index_seek(l->locks, (struct slice){nullptr, 0}, true, &cursor);
 
-    for (; item != NULL; item = index_next(&cursor)) {
+    for (; item != nullptr; item = index_next(&cursor)) {
         admit(l, (struct lock *)item, 0, 0, 0);
     }
     DL_SORT(l->waiting, compare_tokens);
@@ -555,7 +555,7 @@ static bool describe(const struct locks *l, const struct lock *lock,
     struct index_cursor cursor;
     const struct queued_key *k;
 
-    if (lock == NULL) {
+    if (lock == nullptr) {
         *out = (struct lock_state){};
         return false;
     }
@@ -592,13 +592,13 @@ bool lock_seek_key(const struct locks *l, struct slice name, int64_t from,
     const struct lock *lock = find_lock(l, name);
     struct index_cursor cursor;
     const struct queued_key *k =
-        lock != NULL ? seek_key(l, lock, from > 0 ? from : 0, 0, &cursor)
-                     : NULL;
+        lock != nullptr ? seek_key(l, lock, from > 0 ? from : 0, 0, &cursor)
+                     : nullptr;
 
-    if (k != NULL) {
+    if (k != nullptr) {
         *out = describe_key(k, k->token < waiter_token(lock));
     }
-    return k != NULL;
+    return k != nullptr;
 }
 
 bool locks_find_key(const struct locks *l, uint64_t lock_number, int64_t token,
@@ -608,10 +608,10 @@ bool locks_find_key(const struct locks *l, uint64_t lock_number, int64_t token,
     const struct queued_key *k = (struct queued_key *)index_find(
         l->keys, make_sort_key(sort_key, lock_number, token, lease));
 
-    if (k != NULL) {
+    if (k != nullptr) {
         *out = describe_key(k, k->token < waiter_token(k->lock));
     }
-    return k != NULL;
+    return k != nullptr;
 }
 
 bool lock_is_holder(const struct locks *l, struct slice key, int64_t token)
@@ -627,8 +627,8 @@ bool lock_has_capacity(const struct locks *l, struct slice name, uint32_t mode)
 {
     const struct lock *lock = find_lock(l, name);
 
-    return lock == NULL ||
-           (lock->first_waiter == NULL && has_capacity(lock, mode));
+    return lock == nullptr ||
+           (lock->first_waiter == nullptr && has_capacity(lock, mode));
 }
 
 size_t locks_held(const struct locks *l)
@@ -643,7 +643,7 @@ size_t locks_waiting(const struct locks *l)
 
 int64_t locks_waiting_since_s(const struct locks *l)
 {
-    return l->waiting != NULL ? l->waiting->since_s : 0;
+    return l->waiting != nullptr ? l->waiting->since_s : 0;
 }
 
 size_t locks_memory_bytes(const struct locks *l)
@@ -665,7 +665,7 @@ void locks_take_over(struct locks *l, struct locks *old)
 {
     l->listener = old->listener;
     old->listener = (struct lock_listener){};
-    if (l->listener.on_replaced != NULL) {
+    if (l->listener.on_replaced != nullptr) {
         l->listener.on_replaced(l->listener.context);
     }
 }

@@ -41,7 +41,7 @@ bool member_has_address(const struct member *m, const char *wanted)
     for (size_t i = 0; !found && i < m->n_peer_urls; i++) {
         char *address = url_address(m->peer_urls[i]);
 
-        found = address != NULL && strcmp(address, wanted) == 0;
+        found = address != nullptr && strcmp(address, wanted) == 0;
         free(address);
     }
     return found;
@@ -88,7 +88,7 @@ struct member *members_find(const struct members *ms, uint64_t id)
 {
     size_t i = index_of(ms, id);
 
-    return i < ms->n && ms->list[i].id == id ? &ms->list[i] : NULL;
+    return i < ms->n && ms->list[i].id == id ? &ms->list[i] : nullptr;
 }
 
 struct member_label members_label(const struct members *ms, uint64_t id)
@@ -96,7 +96,7 @@ struct member_label members_label(const struct members *ms, uint64_t id)
     const struct member *m = members_find(ms, id);
     struct member_label label;
 
-    if (m != NULL && m->name[0] != '\0') {
+    if (m != nullptr && m->name[0] != '\0') {
         snprintf(label.text, sizeof(label.text), "%" PRIx64 " (%s)", id,
                  m->name);
     } else {
@@ -115,7 +115,7 @@ static char **copy_urls(char *const *urls, size_t n, size_t *n_copied)
 
     *n_copied = 0;
     for (size_t i = 0; i < n; i++) {
-        if (urls[i][0] != '\0' && strchr(urls[i], '\n') == NULL) {
+        if (urls[i][0] != '\0' && strchr(urls[i], '\n') == nullptr) {
             copy[(*n_copied)++] = mem_strdup(urls[i]);
         }
     }
@@ -177,12 +177,12 @@ void members_put_removed(struct members *ms, uint64_t id)
 static const Pawl__Command__V1__Member *
 listed(const Pawl__Command__V1__MemberList *list, uint64_t id)
 {
-    for (size_t i = 0; list != NULL && i < list->n_members; i++) {
+    for (size_t i = 0; list != nullptr && i < list->n_members; i++) {
         if (list->members[i]->id == id) {
             return list->members[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /*
@@ -195,11 +195,11 @@ static struct member describe(const struct raft_server *server,
 {
     struct member m = {.id = server->id, .name = (char *)""};
 
-    if (known != NULL) {
+    if (known != nullptr) {
         m = *known;
     }
     m.is_learner = server->role == RAFT_LEARNER;
-    if (listed_as != NULL) {
+    if (listed_as != nullptr) {
         m.auto_promote = listed_as->auto_promote && m.is_learner;
         m.replaces = m.is_learner ? listed_as->replaces : 0;
         m.peer_urls = listed_as->peer_urls;
@@ -224,7 +224,7 @@ void members_put_all(struct members *ms, Pawl__Command__V1__Member *const *list,
     for (size_t i = 0; i < n; i++) {
         const struct raft_server server = {
             list[i]->id, list[i]->is_learner ? RAFT_LEARNER : RAFT_VOTER};
-        const struct member m = describe(&server, list[i], NULL);
+        const struct member m = describe(&server, list[i], nullptr);
 
         members_put(ms, &m);
     }
@@ -245,7 +245,7 @@ struct cluster_identity members_identity(const struct raft_configuration *c)
 
     arena_init(&arena);
     list = members_decode(c, &arena);
-    if (list != NULL) {
+    if (list != nullptr) {
         identity = (struct cluster_identity){list->flags_hash, list->token_hash,
                                              list->cookie};
     }
@@ -296,7 +296,7 @@ void members_update(struct members *ms, const struct raft_configuration *c,
     }
     now.removed = ms->removed;
     now.n_removed = ms->n_removed;
-    ms->removed = NULL;
+    ms->removed = nullptr;
     for (size_t i = 0; i < ms->n; i++) {
         if (!members_is_configured(c, ms->list[i].id)) {
             members_put_removed(&now, ms->list[i].id);

@@ -89,7 +89,7 @@ static bool url_is_taken(const struct members *ms, const member_change *change,
  * none or it was already removed. */
 static uint64_t replaced_by(const struct members *ms, const struct member *m)
 {
-    return m->replaces != 0 && members_find(ms, m->replaces) != NULL
+    return m->replaces != 0 && members_find(ms, m->replaces) != nullptr
                ? m->replaces
                : 0;
 }
@@ -129,7 +129,7 @@ static enum status check_new_id(const struct members *ms, uint64_t id)
     if (members_is_removed(ms, id)) {
         return ST_MEMBER_NOT_FOUND; /* as etcd does (CLU5) */
     }
-    return members_find(ms, id) != NULL || id == 0 ? ST_MEMBER_EXIST : ST_OK;
+    return members_find(ms, id) != nullptr || id == 0 ? ST_MEMBER_EXIST : ST_OK;
 }
 
 static enum status check_add(const struct membership_view *v,
@@ -157,7 +157,7 @@ static enum status check_remove(const struct membership_view *v,
     const struct member *m = members_find(v->members, change->id);
     struct tally rest = count(v, false, change->id);
 
-    if (m == NULL) {
+    if (m == nullptr) {
         return ST_MEMBER_NOT_FOUND;
     }
     if (m->is_learner) {
@@ -189,7 +189,7 @@ static enum status check_update(const struct membership_view *v,
     const struct member *m = members_find(v->members, change->id);
     uint64_t replacement = replacement_of(v->members, change->id);
 
-    if (m == NULL) {
+    if (m == nullptr) {
         return ST_MEMBER_NOT_FOUND;
     }
     /* A member and its replacement may share URLs. */
@@ -219,7 +219,7 @@ static enum status check_promote(const struct membership_view *v,
 {
     const struct member *m = members_find(v->members, change->id);
 
-    if (m == NULL) {
+    if (m == nullptr) {
         return ST_MEMBER_NOT_FOUND;
     }
     if (!m->is_learner) {
@@ -237,7 +237,7 @@ static enum status check_replace(const struct membership_view *v,
     const struct member *m = members_find(v->members, change->id);
     enum status st;
 
-    if (m == NULL) {
+    if (m == nullptr) {
         return ST_MEMBER_NOT_FOUND;
     }
     st = check_new_id(v->members, change->new_id);
@@ -299,7 +299,7 @@ static struct member *draft_find(struct draft *d, uint64_t id)
     struct member *m =
         members_find(&(struct members){.list = d->list, .n = d->n}, id);
 
-    ASSERT(m != NULL); /* membership_check() has found it */
+    ASSERT(m != nullptr); /* membership_check() has found it */
     return m;
 }
 
@@ -442,7 +442,7 @@ bool membership_urls_are_valid(char *const *urls, size_t n)
         char *address = url_address(urls[i]);
 
         free(address);
-        if (address == NULL) {
+        if (address == nullptr) {
             return false;
         }
         for (size_t j = 0; j < i; j++) {
@@ -460,7 +460,7 @@ static uint64_t sha1_id(const void *data, size_t size)
     uint8_t digest[EVP_MAX_MD_SIZE];
     uint64_t id = 0;
 
-    if (EVP_Digest(data, size, digest, NULL, EVP_sha1(), NULL) != 1) {
+    if (EVP_Digest(data, size, digest, nullptr, EVP_sha1(), nullptr) != 1) {
         abort(); /* OpenSSL has no SHA-1 */
     }
     for (size_t i = 0; i < sizeof(id); i++) {

@@ -20,11 +20,11 @@ void previous_want(struct kv *kv, const command *c)
 {
     const struct command_kind *kind;
 
-    if (c == NULL || !kv_has_previous_watchers(kv)) {
+    if (c == nullptr || !kv_has_previous_watchers(kv)) {
         return;
     }
     kind = command_kind_of(c);
-    if (kind->want_previous != NULL) {
+    if (kind->want_previous != nullptr) {
         kind->want_previous(kv, c);
     }
 }

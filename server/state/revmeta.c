@@ -118,7 +118,7 @@ static struct item *item_of(const struct revmeta *s, int64_t revision)
          */
         end = first_after(s, BY_REVISION, revision);
     }
-    return end > 0 ? item_at(s, end - 1) : NULL;
+    return end > 0 ? item_at(s, end - 1) : nullptr;
 }
 
 struct revmeta_record revmeta_find(const struct revmeta *s, int64_t revision)
@@ -126,7 +126,7 @@ struct revmeta_record revmeta_find(const struct revmeta *s, int64_t revision)
     const struct item *item = item_of(s, revision);
     struct revmeta_record record = {.user = slice_of_text("")};
 
-    if (item == NULL) {
+    if (item == nullptr) {
         return record;
     }
     record.revision = item->revision;
@@ -232,7 +232,7 @@ static uint32_t number_of_user(struct revmeta *s, struct slice name)
         return 0;
     }
     u = (struct user *)index_find(s->names, name);
-    if (u == NULL) {
+    if (u == nullptr) {
         u = mem_alloc(1, sizeof(*u) + name.size + 1);
         memcpy(u->name, name.data, name.size);
         u->item = (struct index_item){u->name, (uint32_t)name.size, .live = 1};
@@ -271,7 +271,7 @@ void revmeta_count(struct revmeta *s, int64_t revision, int64_t n)
 {
     struct item *item = item_of(s, revision);
 
-    if (item != NULL) {
+    if (item != nullptr) {
         ASSERT(item->n_changes + n >= 0);
         item->n_changes = (uint32_t)(item->n_changes + n);
     }

@@ -82,7 +82,7 @@ void session_record(struct applier *a, int64_t revision_before,
         .revision = out->revision,
     };
 
-    if (out->status == ST_OK && kind->summarize != NULL) {
+    if (out->status == ST_OK && kind->summarize != nullptr) {
         summary.revision_before = revision_before;
         kind->summarize(out, &summary);
         if (summary.n <= SUMMARY_NUMBERS_MAX) {
@@ -99,7 +99,7 @@ void session_record(struct applier *a, int64_t revision_before,
         add_to_digest(a, &s);
     }
     out->is_recorded = true;
-    a->sequenced = NULL;
+    a->sequenced = nullptr;
 }
 
 /* A slot gets one row in a changeset, however many writes it had since the last
@@ -108,7 +108,7 @@ void sessions_store(struct applier *a)
 {
     const struct lease_slot *s;
 
-    while ((s = leases_take_dirty_slot(a->leases)) != NULL) {
+    while ((s = leases_take_dirty_slot(a->leases)) != nullptr) {
         const struct changeset_row row = {.kind = CHANGESET_SLOT, .slot = *s};
 
         (void)changeset_append(a->changes, &row, 0);
@@ -127,10 +127,10 @@ static enum status replay(const struct applier *a, const command *c,
     const struct command_kind *kind = command_kind_of(c);
     enum status st = last->status;
 
-    ASSERT(m != NULL);
+    ASSERT(m != nullptr);
     out->is_replay = true;
     out->revision = last->revision;
-    if (st == ST_OK && kind->replay != NULL) {
+    if (st == ST_OK && kind->replay != nullptr) {
         const struct replay r = {a, c, m->numbers, m->n_numbers, arena};
 
         st = kind->replay(&r, out);
@@ -170,10 +170,10 @@ static enum status check(const struct applier *a, const command *c,
         auth_user_id(a->auth, c->user)) {
         return ST_SESSION_ENDED;
     }
-    if (last != NULL && s->number < last->sequence) {
+    if (last != nullptr && s->number < last->sequence) {
         return ST_SEQUENCE_TOO_OLD;
     }
-    if (last != NULL && s->number == last->sequence &&
+    if (last != nullptr && s->number == last->sequence &&
         hash_of(c) != last->request_hash) {
         return ST_SEQUENCE_REUSED;
     }
@@ -186,12 +186,12 @@ bool session_admit(struct applier *a, const command *c, struct arena *arena,
     const struct lease_slot *last = lease_find_slot(
         a->leases, c->sequence->lease, c->sequence->number % LEASE_SLOTS);
 
-    ASSERT(a->sequenced == NULL);
+    ASSERT(a->sequenced == nullptr);
     out->status = check(a, c, last);
     if (out->status != ST_OK) {
         return false;
     }
-    if (last != NULL && c->sequence->number == last->sequence) {
+    if (last != nullptr && c->sequence->number == last->sequence) {
         out->status = replay(a, c, last, arena, out);
         return false;
     }
@@ -205,12 +205,12 @@ void session_check(const struct applier *a, int64_t lease)
 {
     uint64_t used = lease_used_slots(a->leases, lease);
 
-    ASSERT(a->sequenced == NULL || kv_is_writing(a->kv));
+    ASSERT(a->sequenced == nullptr || kv_is_writing(a->kv));
     for (int64_t i = 0; i < LEASE_SLOTS && used >> i != 0; i++) {
         const struct lease_slot *s = lease_find_slot(a->leases, lease, i);
 
-        ASSERT((s != NULL) == ((used >> i & 1) != 0));
-        if (s != NULL) {
+        ASSERT((s != nullptr) == ((used >> i & 1) != 0));
+        if (s != nullptr) {
             ASSERT(s->lease == lease && s->sequence % LEASE_SLOTS == i);
             ASSERT(s->revision <= kv_revision(a->kv));
             ASSERT(s->status == ST_OK || s->outcome.size == 0);

@@ -64,12 +64,12 @@ struct statedb_copy *statedb_copy_begin(struct statedb *db, const char *path,
                      "PRAGMA locking_mode = EXCLUSIVE; PRAGMA cache_size = 16;"
                      "PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF") ||
         (c->backup = sqlite3_backup_init(c->to, "main", db->writer, "main")) ==
-            NULL) {
+            nullptr) {
         snprintf(error, error_size,
                  "%s: cannot copy the database to this file: %s", path,
-                 c->to != NULL ? sqlite3_errmsg(c->to) : strerror(errno));
+                 c->to != nullptr ? sqlite3_errmsg(c->to) : strerror(errno));
         statedb_copy_end(c);
-        return NULL;
+        return nullptr;
     }
     return c;
 }
@@ -101,7 +101,7 @@ bool statedb_copy_step(struct statedb_copy *c, int pages, bool *done,
     *done = code == SQLITE_DONE;
     if (*done) {
         code = sqlite3_backup_finish(c->backup);
-        c->backup = NULL;
+        c->backup = nullptr;
     }
     if (code != SQLITE_OK) {
         /* This call records corruption for statedb_is_corrupt(). */
@@ -115,7 +115,7 @@ bool statedb_copy_step(struct statedb_copy *c, int pages, bool *done,
 
 void statedb_copy_end(struct statedb_copy *c)
 {
-    if (c == NULL) {
+    if (c == nullptr) {
         return;
     }
     /* statedb_copy_step() has already reported any error. */
@@ -131,14 +131,14 @@ void statedb_copy_end(struct statedb_copy *c)
 /* Sync the file that VACUUM INTO has created, because SQLite does not. */
 static bool sync_file(const char *path, const char *vfs)
 {
-    sqlite3 *db = NULL;
-    sqlite3_file *file = NULL;
+    sqlite3 *db = nullptr;
+    sqlite3_file *file = nullptr;
     bool ok =
         sqlite3_open_v2(path, &db, SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX,
                         vfs) == SQLITE_OK &&
         sqlite3_file_control(db, "main", SQLITE_FCNTL_FILE_POINTER, &file) ==
             SQLITE_OK &&
-        file->pMethods != NULL &&
+        file->pMethods != nullptr &&
         file->pMethods->xSync(file, SQLITE_SYNC_NORMAL) == SQLITE_OK;
 
     (void)sqlite3_close(db); /* nothing was changed */
@@ -147,7 +147,7 @@ static bool sync_file(const char *path, const char *vfs)
 
 enum statedb_status statedb_rewrite(struct statedb *db, const char *path)
 {
-    sqlite3_stmt *q = NULL;
+    sqlite3_stmt *q = nullptr;
     enum statedb_status st = statedb_check_all(db);
 
     if (st != STATEDB_OK) {
@@ -190,7 +190,7 @@ static enum statedb_status empty_wal(struct statedb *db)
 
     do {
         code = sqlite3_wal_checkpoint_v2(
-            db->writer, NULL, SQLITE_CHECKPOINT_TRUNCATE, &frames, &moved);
+            db->writer, nullptr, SQLITE_CHECKPOINT_TRUNCATE, &frames, &moved);
     } while (lockwait_is_lock(code) && lockwait_retry(db->path, n++));
     return code == SQLITE_OK ? STATEDB_OK
                              : statedb_fail(db, "truncate the WAL");
@@ -202,7 +202,7 @@ enum statedb_status statedb_install(struct statedb *db, const char *path)
     int off;
 
     ASSERT(!db->gone &&
-           db->fetchers[0].next == NULL); /* one install at a time */
+           db->fetchers[0].next == nullptr); /* one install at a time */
     st = empty_wal(db);
     if (st != STATEDB_OK) {
         return st;
@@ -244,14 +244,14 @@ void statedb_installed(struct statedb *db)
     for (int i = 0; i < STATEDB_FETCHERS; i++) {
         struct fetcher *f = &db->fetchers[i];
 
-        ASSERT(f->next != NULL); /* the state thread has done the install */
+        ASSERT(f->next != nullptr); /* the state thread has done the install */
         /*
          * If the fetching thread has not taken the reader of an earlier install
          * yet, link it here, so that it is closed too.
          */
-        f->next->old_reader = atomic_exchange(&f->arrived, NULL);
+        f->next->old_reader = atomic_exchange(&f->arrived, nullptr);
         atomic_store(&f->arrived, f->next);
-        f->next = NULL;
+        f->next = nullptr;
     }
 }
 

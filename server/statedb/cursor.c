@@ -64,7 +64,7 @@ static struct cursor_part *add_part(struct cursor *c, enum part_kind kind)
 {
     struct cursor_part *p = arena_alloc(c->arena, sizeof(*p));
 
-    ASSERT(c->list == NULL);
+    ASSERT(c->list == nullptr);
     p->kind = kind;
     STAILQ_INSERT_TAIL(&c->parts, p, link);
     return p;
@@ -123,7 +123,7 @@ static void begin_range(struct cursor *c, struct cursor_part *p)
     c->scan = scan_new(kv, &p->read, &c->status);
     c->revision = kv_revision(kv);
     p->start = c->out->size;
-    if (c->scan != NULL) {
+    if (c->scan != nullptr) {
         c->batch =
             history_batch_new(c->cursors->history, c->client, on_fetched, c);
     } else if (c->status == ST_COMPACTED && p->read.revision != 0) {
@@ -140,11 +140,11 @@ static void begin_range(struct cursor *c, struct cursor_part *p)
 static bool end_range(struct cursor *c, size_t work_max)
 {
     history_batch_free(c->batch);
-    c->batch = NULL;
-    if (c->scan != NULL && scan_free(c->scan, work_max)) {
-        c->scan = NULL;
+    c->batch = nullptr;
+    if (c->scan != nullptr && scan_free(c->scan, work_max)) {
+        c->scan = nullptr;
     }
-    return c->scan == NULL;
+    return c->scan == nullptr;
 }
 
 /* True if the range needs a state or a revision that is gone. */
@@ -163,9 +163,9 @@ static bool step_range(struct cursor *c, struct cursor_part *p, size_t *work,
                        size_t work_max)
 {
     struct kv *kv = applier_kv(c->cursors->applier);
-    bool is_compacted = c->batch != NULL && scan_is_compacted(c->scan, kv);
+    bool is_compacted = c->batch != nullptr && scan_is_compacted(c->scan, kv);
 
-    if (c->scan != NULL && (c->batch == NULL || is_outdated(c, is_compacted))) {
+    if (c->scan != nullptr && (c->batch == nullptr || is_outdated(c, is_compacted))) {
         if (c->has_sent) {
             c->status = is_compacted ? ST_COMPACTED : ST_NOT_CAUGHT_UP;
             return false;
@@ -176,7 +176,7 @@ static bool step_range(struct cursor *c, struct cursor_part *p, size_t *work,
             return false;
         }
     }
-    if (c->scan == NULL) {
+    if (c->scan == nullptr) {
         begin_range(c, p);
     }
     if (c->status != ST_OK) {
@@ -257,11 +257,11 @@ static size_t step(struct task *t, size_t work_max)
     struct cursor_part *p;
     size_t work = 0;
 
-    if (c->on_step == NULL) {
+    if (c->on_step == nullptr) {
         release(c, work_max);
         return work_max;
     }
-    while (work < work_max && (p = STAILQ_FIRST(&c->parts)) != NULL &&
+    while (work < work_max && (p = STAILQ_FIRST(&c->parts)) != nullptr &&
            step_part(c, p, &work, work_max - work)) {
         STAILQ_REMOVE_HEAD(&c->parts, link);
         work++;
@@ -291,12 +291,12 @@ struct cursor *cursor_new(struct cursors *cs, uint64_t client,
 
 void cursor_free(struct cursor *c)
 {
-    ASSERT(c->on_step != NULL);
-    if (c->list != NULL) {
+    ASSERT(c->on_step != nullptr);
+    if (c->list != nullptr) {
         buffer_release(&c->list->next);
         sorter_release(&c->list->sorter);
     }
-    c->on_step = NULL;
+    c->on_step = nullptr;
     LIST_INSERT_HEAD(&c->cursors->freed, c, link);
     release(c, FREE_WORK);
 }
@@ -305,7 +305,7 @@ void cursors_release(struct cursors *cs)
 {
     struct cursor *c, *next;
 
-    for (c = LIST_FIRST(&cs->freed); c != NULL; c = next) {
+    for (c = LIST_FIRST(&cs->freed); c != nullptr; c = next) {
         next = LIST_NEXT(c, link);
         release(c, SIZE_MAX);
     }
@@ -313,8 +313,8 @@ void cursors_release(struct cursors *cs)
 
 void cursor_continue(struct cursor *c)
 {
-    ASSERT(c->status == ST_OK && c->task.run_queue == NULL);
-    if (c->batch != NULL && batch_count(history_batch_pairs(c->batch)) > 0) {
+    ASSERT(c->status == ST_OK && c->task.run_queue == nullptr);
+    if (c->batch != nullptr && batch_count(history_batch_pairs(c->batch)) > 0) {
         history_batch_fetch(c->batch);
     } else {
         task_wake(c->cursors->tasks, &c->task);
@@ -331,13 +331,13 @@ size_t cursor_bytes(const struct cursor *c)
 {
     size_t bytes = sizeof(*c) + c->out->size;
 
-    if (c->scan != NULL) {
+    if (c->scan != nullptr) {
         bytes += scan_bytes(c->scan);
     }
-    if (c->batch != NULL) {
+    if (c->batch != nullptr) {
         bytes += batch_bytes(history_batch_pairs(c->batch));
     }
-    if (c->list != NULL) {
+    if (c->list != nullptr) {
         bytes += c->list->next.capacity + c->list->sorter.n * sizeof(void *);
     }
     return bytes;
@@ -345,7 +345,7 @@ size_t cursor_bytes(const struct cursor *c)
 
 size_t cursor_count_collected(const struct cursor *c)
 {
-    return c->scan != NULL ? scan_count_collected(c->scan) : 0;
+    return c->scan != nullptr ? scan_count_collected(c->scan) : 0;
 }
 
 int64_t cursor_revision(const struct cursor *c)

@@ -22,7 +22,7 @@ struct statedb_dump {
  * so that SQLite interprets none of them. */
 bool statedb_connect_read_only(const char *path, bool is_copy, sqlite3 **out)
 {
-    sqlite3_str *text = sqlite3_str_new(NULL);
+    sqlite3_str *text = sqlite3_str_new(nullptr);
     char *uri;
     int code;
 
@@ -35,7 +35,7 @@ bool statedb_connect_read_only(const char *path, bool is_copy, sqlite3 **out)
     uri = sqlite3_str_finish(text);
     code = sqlite3_open_v2(
         uri, out, SQLITE_OPEN_READONLY | SQLITE_OPEN_URI | SQLITE_OPEN_NOMUTEX,
-        NULL);
+        nullptr);
     sqlite3_free(uri);
     return code == SQLITE_OK;
 }
@@ -147,7 +147,7 @@ enum statedb_status statedb_dump_open(const char *path, bool is_copy,
 
 void statedb_dump_close(struct statedb_dump *d)
 {
-    if (d != NULL) {
+    if (d != nullptr) {
         statedb_close(d->db);
         free(d);
     }

@@ -32,26 +32,26 @@ enum statedb_status statedb_open_reader(struct statedb *db, struct reader **out)
     }
     if (code == SQLITE_OK) {
         code = sqlite3_prepare_v3(r->db, fetch_text, -1,
-                                  SQLITE_PREPARE_PERSISTENT, &r->fetch, NULL);
+                                  SQLITE_PREPARE_PERSISTENT, &r->fetch, nullptr);
     }
     if (code == SQLITE_OK) {
         code =
             sqlite3_prepare_v3(r->db, GET_PARTS_TEXT, -1,
-                               SQLITE_PREPARE_PERSISTENT, &r->get_parts, NULL);
+                               SQLITE_PREPARE_PERSISTENT, &r->get_parts, nullptr);
     }
     *out = r;
     if (code != SQLITE_OK) {
         return statedb_fail_with(
             db, statedb_status_of(code),
             "cannot open the file for reading: %s (SQLite %d)",
-            r->db != NULL ? sqlite3_errmsg(r->db) : sqlite3_errstr(code), code);
+            r->db != nullptr ? sqlite3_errmsg(r->db) : sqlite3_errstr(code), code);
     }
     return STATEDB_OK;
 }
 
 void statedb_close_readers(struct reader *r)
 {
-    while (r != NULL) {
+    while (r != nullptr) {
         struct reader *old_reader = r->old_reader;
 
         /*
@@ -93,12 +93,12 @@ static int copy_row(struct reader *r, struct arena *arena, Mvccpb__KeyValue *kv)
 void statedb_close_replaced(struct statedb *db, enum statedb_fetcher who)
 {
     struct fetcher *f = &db->fetchers[who];
-    struct reader *r = atomic_exchange(&f->arrived, NULL);
+    struct reader *r = atomic_exchange(&f->arrived, nullptr);
 
-    if (r != NULL) {
+    if (r != nullptr) {
         statedb_close_readers(r->old_reader);
         statedb_close_readers(f->reader);
-        r->old_reader = NULL;
+        r->old_reader = nullptr;
         f->reader = r;
     }
 }
@@ -144,7 +144,7 @@ void statedb_begin_fetches(struct statedb *db, enum statedb_fetcher who)
     f->must_yield = false;
     f->progress++;
     /* If this fails, each fetch has its own transaction. */
-    (void)sqlite3_exec(f->reader->db, "BEGIN", NULL, NULL, NULL);
+    (void)sqlite3_exec(f->reader->db, "BEGIN", nullptr, nullptr, nullptr);
 }
 
 void statedb_end_fetches(struct statedb *db, enum statedb_fetcher who)
@@ -152,7 +152,7 @@ void statedb_end_fetches(struct statedb *db, enum statedb_fetcher who)
     struct fetcher *f = &db->fetchers[who];
 
     /* This fails if an error has ended the transaction already. */
-    (void)sqlite3_exec(f->reader->db, "ROLLBACK", NULL, NULL, NULL);
+    (void)sqlite3_exec(f->reader->db, "ROLLBACK", nullptr, nullptr, nullptr);
     f->progress++;
 }
 

@@ -137,7 +137,7 @@ static bool read_pair(void *context, int64_t sub, struct arena *arena,
             arena_printf(arena, "revision %lld.%lld belongs to a different key",
                          (long long)pair->mod_revision, (long long)sub);
     }
-    return b->error == NULL;
+    return b->error == nullptr;
 }
 
 static void fetch_lent(struct thread *t)
@@ -221,7 +221,7 @@ static void start_job(struct thread *t, size_t n)
 
         q->last_served = (q->last_served + 1) % SUBQUEUES;
         b = TAILQ_FIRST(&q->subqueues[q->last_served]);
-        if (b != NULL) {
+        if (b != nullptr) {
             dequeue(b);
             b->state = LENT;
             t->lent[t->n_lent++] = b;
@@ -276,7 +276,7 @@ static void job_done(struct job *j)
 
         enqueue(b, true);
         t->queue->last_served = (b->client + SUBQUEUES - 1) % SUBQUEUES;
-        if (b->on_fetched == NULL) {
+        if (b->on_fetched == nullptr) {
             history_batch_free(b);
         }
     }
@@ -284,7 +284,7 @@ static void job_done(struct job *j)
         struct history_batch *b = t->lent[i];
 
         b->state = IDLE;
-        if (b->on_fetched == NULL) {
+        if (b->on_fetched == nullptr) {
             history_batch_free(b);
         } else {
             b->on_fetched(b->context);
@@ -358,7 +358,7 @@ void kvhistory_close_replaced(struct kvhistory *h)
 
 void kvhistory_free(struct kvhistory *h)
 {
-    if (h == NULL) {
+    if (h == nullptr) {
         return;
     }
     history_batch_free(h->for_entry);
@@ -376,7 +376,7 @@ void kvhistory_free(struct kvhistory *h)
 
 static uint64_t generation_of(const struct kvhistory *h)
 {
-    return h != NULL ? statedb_generation(h->db) : 0;
+    return h != nullptr ? statedb_generation(h->db) : 0;
 }
 
 struct history_batch *history_batch_new(struct kvhistory *h, uint64_t client,
@@ -396,11 +396,11 @@ struct history_batch *history_batch_new(struct kvhistory *h, uint64_t client,
 
 void history_batch_free(struct history_batch *b)
 {
-    if (b == NULL) {
+    if (b == nullptr) {
         return;
     }
     if (b->state == LENT) {
-        b->on_fetched = NULL; /* job_done() frees it */
+        b->on_fetched = nullptr; /* job_done() frees it */
         return;
     }
     if (b->state == WAITING) {
@@ -416,7 +416,7 @@ void history_batch_fetch(struct history_batch *b)
     bool is_large = batch_count(&b->pairs) > SMALL_PAIRS_MAX;
     bool has_thread_for_large = h->n_threads > 1;
 
-    ASSERT(b->state == IDLE && b->error == NULL && b->on_fetched != NULL);
+    ASSERT(b->state == IDLE && b->error == nullptr && b->on_fetched != nullptr);
     b->queue = is_large && has_thread_for_large ? &h->large : &h->small;
     enqueue(b, false);
     if (count_idle(h, b->queue) > 0) {
@@ -436,8 +436,8 @@ bool history_batch_is_valid(const struct history_batch *b, bool is_compacted)
     if (b->generation != generation_of(b->history)) {
         return false;
     }
-    if (b->error != NULL && !is_compacted) {
-        if (b->is_corrupt && b->history->on_corruption != NULL) {
+    if (b->error != nullptr && !is_compacted) {
+        if (b->is_corrupt && b->history->on_corruption != nullptr) {
             b->history->on_corruption(b->history->corruption_context);
         }
         log_die("cannot read a revision from state.db: %s; exiting to avoid "
@@ -445,7 +445,7 @@ bool history_batch_is_valid(const struct history_batch *b, bool is_compacted)
                 "or log recovery instructions",
                 b->error);
     }
-    return b->error == NULL;
+    return b->error == nullptr;
 }
 
 /* ---- cold values --------------------------------------------------------- */
@@ -465,20 +465,20 @@ static void ignore_fetched(void *context)
  */
 void kvhistory_supply_entry(struct kvhistory *h, struct kv *kv)
 {
-    if (h->for_entry == NULL || h->for_entry->state != IDLE) {
+    if (h->for_entry == nullptr || h->for_entry->state != IDLE) {
         return;
     }
     if (history_batch_is_valid(h->for_entry, false)) {
         kv_supply_wanted(kv, &h->for_entry->pairs);
     }
     history_batch_free(h->for_entry);
-    h->for_entry = NULL;
+    h->for_entry = nullptr;
 }
 
 void kvhistory_fetch_for_entry(struct kvhistory *h, const struct kv *kv)
 {
-    if (h->for_entry == NULL && kv_is_waiting(kv)) {
-        h->for_entry = history_batch_new(h, 0, ignore_fetched, NULL);
+    if (h->for_entry == nullptr && kv_is_waiting(kv)) {
+        h->for_entry = history_batch_new(h, 0, ignore_fetched, nullptr);
         kv_add_wanted(kv, &h->for_entry->pairs);
         history_batch_fetch(h->for_entry);
     }
@@ -490,8 +490,8 @@ bool kvhistory_get_cold(struct kvhistory *h, const struct kv *kv,
     const Mvccpb__KeyValue *fetched;
     uint32_t sub;
 
-    if (h->for_key == NULL) {
-        h->for_key = history_batch_new(h, 0, ignore_fetched, NULL);
+    if (h->for_key == nullptr) {
+        h->for_key = history_batch_new(h, 0, ignore_fetched, nullptr);
         h->key_revision = kv_revision(kv);
         kv_add_cold(kv, pair->key, &h->for_key->pairs);
         history_batch_fetch(h->for_key);
@@ -514,7 +514,7 @@ void kvhistory_tick(struct kvhistory *h)
 {
     if (h->is_key_used) {
         history_batch_free(h->for_key);
-        h->for_key = NULL;
+        h->for_key = nullptr;
         h->is_key_used = false;
     }
 }

@@ -112,7 +112,7 @@ static bool load_row(struct applier *a, enum table_id t,
         return applier_load_revmeta(a, &row->revmeta);
     default:
         *key = applier_load_change(a, &row->kv);
-        return *key != NULL;
+        return *key != nullptr;
     }
 }
 
@@ -192,7 +192,7 @@ static void defer_value(struct load *l, sqlite3_stmt *q, struct record *key,
 static enum statedb_status take_row(struct load *l, enum table_id t,
                                     sqlite3_stmt *q, struct changeset_row *row)
 {
-    struct record *key = NULL;
+    struct record *key = nullptr;
 
     l->sum += (uint64_t)sqlite3_column_int64(q, statedb_tables[t].n_columns);
     if (!statedb_read_row(q, t, row)) {
@@ -204,16 +204,16 @@ static enum statedb_status take_row(struct load *l, enum table_id t,
         row->kv.is_cold = true;
         row->kv.cold_size = (uint32_t)statedb_parts_of(q).size;
     }
-    if (l->applier != NULL && !load_row(l->applier, t, row, &key)) {
+    if (l->applier != nullptr && !load_row(l->applier, t, row, &key)) {
         return impossible_row(l->db, t, row);
     }
     if (t != T_REVISIONS || !row->kv.is_cold) {
         return STATEDB_OK;
     }
-    if (l->applier == NULL) {
+    if (l->applier == nullptr) {
         return statedb_read_value(l->db, q, row);
     }
-    if (lock_is_key(row->kv.key, row->kv.lease, NULL)) {
+    if (lock_is_key(row->kv.key, row->kv.lease, nullptr)) {
         defer_value(l, q, key, &row->kv);
     }
     return STATEDB_OK;
@@ -227,7 +227,7 @@ static enum statedb_status load_table(struct load *l, enum table_id t)
 
     for (size_t n = 0; st == STATEDB_OK && sqlite3_step(q) == SQLITE_ROW; n++) {
         st = take_row(l, t, q, &row);
-        if (l->applier != NULL && t == T_REVISIONS && n % REPORT_ROWS == 0) {
+        if (l->applier != nullptr && t == T_REVISIONS && n % REPORT_ROWS == 0) {
             startup_report("loading state.db: revision %" PRId64 " of %" PRId64,
                            row.kv.mod_revision, l->revision);
         }
@@ -331,7 +331,7 @@ enum statedb_status statedb_verify(sqlite3 *connection, char *error,
         st = statedb_check_all(db);
     }
     snprintf(error, error_size, "%s", db->error);
-    db->writer = NULL; /* The caller closes its connection. */
+    db->writer = nullptr; /* The caller closes its connection. */
     statedb_close(db);
     return st;
 }

@@ -387,7 +387,7 @@ static int record_wal_frames(void *context, sqlite3 *connection,
 static bool set_checkpoint_on_close(struct statedb *db, bool is_on)
 {
     return sqlite3_db_config(db->writer, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE,
-                             !is_on, NULL) == SQLITE_OK;
+                             !is_on, nullptr) == SQLITE_OK;
 }
 
 enum statedb_status statedb_open_writer(struct statedb *db, bool may_create)
@@ -400,7 +400,7 @@ enum statedb_status statedb_open_writer(struct statedb *db, bool may_create)
         set_checkpoint_on_close(db, false)) {
         return STATEDB_OK;
     }
-    return db->writer != NULL
+    return db->writer != nullptr
                ? statedb_fail(db, "open the database")
                : statedb_fail_with(db, STATEDB_IO, "cannot open the file");
 }
@@ -535,13 +535,13 @@ enum statedb_status statedb_open(const char *path, const char *vfs,
     st = statedb_open_files(db);
     for (int i = 0; i < STATEDB_FETCHERS; i++) {
         db->fetchers[i].reader = db->fetchers[i].next;
-        db->fetchers[i].next = NULL;
+        db->fetchers[i].next = nullptr;
     }
     *out = db;
     if (st != STATEDB_OK) {
         snprintf(error, error_size, "%s", db->error);
         statedb_close(db);
-        *out = NULL;
+        *out = nullptr;
     }
     return st;
 }
@@ -556,20 +556,20 @@ void statedb_close_writer(struct statedb *db)
 {
     for (int i = 0; i < Q_COUNT; i++) {
         (void)sqlite3_finalize(db->q[i]); /* only repeats old errors */
-        db->q[i] = NULL;
+        db->q[i] = nullptr;
     }
     (void)sqlite3_close(db->writer); /* the last connection checkpoints */
-    db->writer = NULL;
-    if (db->preallocated != NULL) {
+    db->writer = nullptr;
+    if (db->preallocated != nullptr) {
         (void)fclose(db->preallocated); /* nothing was written through it */
-        db->preallocated = NULL;
+        db->preallocated = nullptr;
     }
     db->pinned_wal_bytes = 0;
 }
 
 void statedb_close(struct statedb *db)
 {
-    if (db == NULL) {
+    if (db == nullptr) {
         return;
     }
     for (int i = 0; i < STATEDB_FETCHERS; i++) {

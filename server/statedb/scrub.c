@@ -80,11 +80,11 @@ static enum statedb_status check_free_list(struct statedb *db)
  */
 static bool measure_checkpointed_file(struct statedb *db, uint64_t *bytes)
 {
-    sqlite3_file *file = NULL;
+    sqlite3_file *file = nullptr;
     sqlite3_int64 size = 0;
     int frames = 0, moved = 0;
     int code = sqlite3_wal_checkpoint_v2(
-        db->writer, NULL, SQLITE_CHECKPOINT_PASSIVE, &frames, &moved);
+        db->writer, nullptr, SQLITE_CHECKPOINT_PASSIVE, &frames, &moved);
 
     if (code != SQLITE_OK || frames != moved) {
         return false;

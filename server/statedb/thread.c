@@ -69,7 +69,7 @@ static void exit_if_corrupt(const struct statethread *t)
     if (!statedb_is_corrupt(t->db)) {
         return;
     }
-    if (t->on_corruption != NULL) {
+    if (t->on_corruption != nullptr) {
         t->on_corruption(t->corruption_context);
     }
     log_die("state.db is corrupt: %s; exiting. On restart, pawld will repair "
@@ -178,7 +178,7 @@ static void run(void *context, const struct job_list *jobs)
     {
         struct state_job *sj = (struct state_job *)j;
 
-        if (sj->changes == NULL) {
+        if (sj->changes == nullptr) {
             write_batch(t, n); /* earlier changes come before the call */
             n = 0;
             stall_timer_restart();
@@ -199,7 +199,7 @@ static void run(void *context, const struct job_list *jobs)
          */
         sj->written = !t->gave_up;
         changeset_free(sj->changes);
-        sj->changes = NULL;
+        sj->changes = nullptr;
     }
 }
 
@@ -207,7 +207,7 @@ static void done_job(struct job *j)
 {
     struct state_job *sj = (struct state_job *)j;
 
-    if (sj->call != NULL) {
+    if (sj->call != nullptr) {
         sj->done(sj->context);
     } else if (sj->written) {
         ASSERT(sj->index >= sj->owner->persisted_index);
@@ -237,7 +237,7 @@ struct statethread *statethread_new(struct event_base *base, struct statedb *db,
     t->db = db;
     t->on_persisted = on_persisted;
     t->context = context;
-    pthread_mutex_init(&t->mutex, NULL);
+    pthread_mutex_init(&t->mutex, nullptr);
     /* Use the monotonic clock, because the wall clock may jump backwards. */
     pthread_condattr_init(&attributes);
     pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
@@ -283,7 +283,7 @@ void statethread_call(struct statethread *t,
 {
     struct state_job *sj = mem_alloc(1, sizeof(*sj));
 
-    ASSERT(call != NULL && done != NULL);
+    ASSERT(call != nullptr && done != nullptr);
     sj->job.done = done_job;
     sj->owner = t;
     sj->call = call;
@@ -333,7 +333,7 @@ bool statethread_is_packing(const struct statethread *t)
 
 void statethread_free(struct statethread *t)
 {
-    if (t == NULL) {
+    if (t == nullptr) {
         return;
     }
     pthread_mutex_lock(&t->mutex);

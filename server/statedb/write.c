@@ -289,13 +289,13 @@ static int checkpoint(struct statedb *db)
 
     statedb_wait_for_fetches(db);
     code = sqlite3_wal_checkpoint_v2(
-        db->writer, NULL, SQLITE_CHECKPOINT_PASSIVE, &frames, &moved);
+        db->writer, nullptr, SQLITE_CHECKPOINT_PASSIVE, &frames, &moved);
     statedb_wait_for_fetches(db);
 
     /* Truncate a WAL that a reader of another process has let grow. */
     if (code == SQLITE_OK && frames == moved && is_oversized(db, frames)) {
         code = sqlite3_wal_checkpoint_v2(
-            db->writer, NULL, SQLITE_CHECKPOINT_TRUNCATE, &frames, &moved);
+            db->writer, nullptr, SQLITE_CHECKPOINT_TRUNCATE, &frames, &moved);
     }
     if (code == SQLITE_OK && frames == moved) {
         db->wal_frames = 0;
@@ -324,7 +324,7 @@ static int restart_wal(struct statedb *db)
         return sqlite3_extended_errcode(db->writer);
     }
     snprintf(sql, sizeof(sql), "PRAGMA user_version = %d", (int)version);
-    return sqlite3_exec(db->writer, sql, NULL, NULL, NULL);
+    return sqlite3_exec(db->writer, sql, nullptr, nullptr, nullptr);
 }
 
 enum statedb_status statedb_checkpoint(struct statedb *db)
@@ -367,11 +367,11 @@ static bool preallocate(struct statedb *db)
         return false;
     }
     pages += db->transaction_pages + WAL_SPARE_PAGES;
-    if (db->preallocated == NULL) {
+    if (db->preallocated == nullptr) {
         db->preallocated = fopen(db->path, "r+e");
     }
     db->preallocation_failed =
-        db->preallocated != NULL &&
+        db->preallocated != nullptr &&
         fallocate(fileno(db->preallocated), FALLOC_FL_KEEP_SIZE, 0,
                   (off_t)pages * (off_t)db->page_bytes) != 0 &&
         files_is_no_space(errno);

@@ -61,14 +61,14 @@ struct catchup *catchup_new(const struct catchup_config *config)
     cu->config = *config;
     cu->batch = history_batch_new(config->history, (uint64_t)config->first,
                                   config->on_fetched, config->context);
-    changes_init(&cu->found, config->from, config->to, config->to.data == NULL,
+    changes_init(&cu->found, config->from, config->to, config->to.data == nullptr,
                  config->first, config->last);
     return cu;
 }
 
 void catchup_free(struct catchup *cu)
 {
-    if (cu == NULL) {
+    if (cu == nullptr) {
         return;
     }
     changes_release(&cu->found);
@@ -205,7 +205,7 @@ static void drop_batch(struct catchup *cu)
     ASSERT(cu->state == RETURNED);
     cu->state = ENCODING;
     shared_release(cu->shared);
-    cu->shared = NULL;
+    cu->shared = nullptr;
     cu->packed.size = cu->n_packed = 0;
     if (cu->at == cu->found.n && cu->found.to < cu->config.last) {
         const struct catchup_config *c = &cu->config;
@@ -213,7 +213,7 @@ static void drop_batch(struct catchup *cu)
         cu->state = FINDING;
         cu->at = cu->collected = 0;
         changes_continue(&cu->found, c->last,
-                         c->spare_bytes != NULL ? c->spare_bytes(c->context)
+                         c->spare_bytes != nullptr ? c->spare_bytes(c->context)
                                                 : 0);
     }
 }
@@ -264,7 +264,7 @@ enum catchup_result catchup_step(struct catchup *cu, struct event_batch *batch,
 size_t catchup_bytes(const struct catchup *cu)
 {
     return sizeof(*cu) + changes_bytes(&cu->found) + cu->batch_bytes +
-           (cu->shared != NULL ? shared_bytes(cu->shared).size
+           (cu->shared != nullptr ? shared_bytes(cu->shared).size
                                : cu->packed.size);
 }
 

@@ -47,7 +47,7 @@ void event_set_previous(struct event_parts *p, const Mvccpb__KeyValue *kv)
 static Mvccpb__Event *finish(struct event_parts *p)
 {
     if (p->kv.create_revision == p->kv.mod_revision) {
-        p->event.prev_kv = NULL;
+        p->event.prev_kv = nullptr;
     }
     return &p->event;
 }
@@ -72,8 +72,8 @@ void events_pack(struct buffer *b, struct event_parts *parts, size_t n)
 
 void events_set_packed(struct event_batch *batch, struct buffer *b)
 {
-    batch->shared = b->size > SHARED_BYTES_MIN ? shared_new(b) : NULL;
-    batch->packed = batch->shared != NULL ? shared_bytes(batch->shared)
+    batch->shared = b->size > SHARED_BYTES_MIN ? shared_new(b) : nullptr;
+    batch->packed = batch->shared != nullptr ? shared_bytes(batch->shared)
                                           : slice_of_buffer(b);
 }
 

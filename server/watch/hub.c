@@ -138,7 +138,7 @@ static struct kv *the_kv(const struct hub *h)
 
 static bool is_reader_for(const struct reader *r, const struct watcher *w)
 {
-    return w != NULL && w->range == r->range && w->next == r->first &&
+    return w != nullptr && w->range == r->range && w->next == r->first &&
            w->is_pinned == r->is_pinned &&
            event_options_number(w->options) == event_options_number(r->options);
 }
@@ -146,12 +146,12 @@ static bool is_reader_for(const struct reader *r, const struct watcher *w)
 /* Charge the memory of r to s, and no longer to another stream. */
 static void charge_stream(struct reader *r, struct hub_stream *s, size_t bytes)
 {
-    if (r->charged_stream != NULL && r->charged_stream != s) {
+    if (r->charged_stream != nullptr && r->charged_stream != s) {
         budget_set_charge(r->charged_stream->memory,
                           &r->charged_stream->charged, 0);
     }
     r->charged_stream = s;
-    if (s != NULL) {
+    if (s != nullptr) {
         budget_set_charge(s->memory, &s->charged, bytes);
     }
 }
@@ -160,17 +160,17 @@ static void leave_reader(struct hub_stream *s)
 {
     struct reader *r = s->reader;
 
-    if (r == NULL) {
+    if (r == nullptr) {
         return;
     }
-    s->reader = NULL;
+    s->reader = nullptr;
     LIST_REMOVE(s, reader_link);
     if (r->charged_stream == s) {
         charge_stream(r, LIST_FIRST(&r->streams), s->charged);
     }
     if (LIST_EMPTY(&r->streams)) {
         if (r->range->reader == r) {
-            r->range->reader = NULL;
+            r->range->reader = nullptr;
         }
         catchup_free(r->catchup);
         free(r);
@@ -220,7 +220,7 @@ static void update_pin(struct watcher *w)
 {
     const struct kv *kv = the_kv(w->stream->hub);
 
-    if (w->pin.kv == NULL || /* a snapshot has replaced the store */
+    if (w->pin.kv == nullptr || /* a snapshot has replaced the store */
         kv_revision(kv) - w->next > PINNED_REVISIONS_MAX) {
         leave_reader(w->stream);
         set_pinned(w, false);
@@ -248,7 +248,7 @@ static void set_state(struct watcher *w, enum watcher_state state)
     } else {
         set_pinned(w, false);
     }
-    if (s->reader != NULL &&
+    if (s->reader != nullptr &&
         !is_reader_for(s->reader, TAILQ_FIRST(&s->unsynced))) {
         leave_reader(s);
     }
@@ -276,7 +276,7 @@ static void add_match(void *context, struct interval_node *node)
     struct watch_range *range = (struct watch_range *)node;
     struct match *m = range->match;
 
-    if (m == NULL) {
+    if (m == nullptr) {
         m = arena_alloc(&h->arena, sizeof(*m));
         m->range = range;
         m->next = h->matches;
@@ -370,7 +370,7 @@ static void pack_match(struct hub *h, struct match *m, struct event_options o,
     h->packed_bytes += h->buffer.size;
     batch->revision = revision;
     events_set_packed(batch, &h->buffer);
-    if (batch->shared == NULL) {
+    if (batch->shared == nullptr) {
         batch->packed.data =
             arena_copy(&h->arena, batch->packed.data, batch->packed.size);
     }
@@ -383,7 +383,7 @@ static bool can_send(const struct hub *h, const struct match *m,
 {
     const struct event_batch *batch =
         &m->batches[event_options_number(w->options)];
-    size_t size = batch->shared != NULL ? shared_bytes_needed(batch->shared)
+    size_t size = batch->shared != nullptr ? shared_bytes_needed(batch->shared)
                                         : batch->packed.size;
 
     if (batch->revision == 0) {
@@ -429,14 +429,14 @@ static bool find_matches(struct hub *h, const struct kv_change *changes,
     size_t i;
 
     arena_reset(&h->arena);
-    h->matches = NULL;
+    h->matches = nullptr;
     h->n_matched = h->packed_bytes = 0;
     for (i = 0; i < n && h->n_matched <= MATCHED_MAX; i++) {
         h->change = &changes[i];
         intervals_visit(&h->intervals, changes[i].key, add_match, h);
     }
-    for (struct match *m = h->matches; m != NULL; m = m->next) {
-        m->range->match = NULL;
+    for (struct match *m = h->matches; m != nullptr; m = m->next) {
+        m->range->match = nullptr;
     }
     tasks_spend(node_tasks(h->config.node), h->n_matched / VISITS_PER_ENTRY);
     return i == n;
@@ -446,7 +446,7 @@ static void send_matches(struct hub *h, int64_t revision)
 {
     size_t n_visits = 0;
 
-    for (struct match *m = h->matches; m != NULL; m = m->next) {
+    for (struct match *m = h->matches; m != nullptr; m = m->next) {
         struct watcher *w;
 
         TAILQ_FOREACH(w, &m->range->watchers, range_link)
@@ -457,7 +457,7 @@ static void send_matches(struct hub *h, int64_t revision)
             }
         }
         for (size_t i = 0; i < EVENT_OPTIONS; i++) {
-            if (m->batches[i].shared != NULL) {
+            if (m->batches[i].shared != nullptr) {
                 shared_release(m->batches[i].shared);
             }
         }
@@ -522,7 +522,7 @@ static void join_reader(struct hub_stream *s, const struct watcher *w)
 {
     struct reader *r = w->range->reader;
 
-    if (r != NULL && is_reader_for(r, w)) {
+    if (r != nullptr && is_reader_for(r, w)) {
         r->is_shared = true;
     } else {
         r = w->range->reader = mem_alloc(1, sizeof(*r));
@@ -549,7 +549,7 @@ static bool charge_reader(struct hub_stream *s)
     struct reader *r = s->reader;
     size_t bytes;
 
-    if (r == NULL || r->catchup == NULL) {
+    if (r == nullptr || r->catchup == nullptr) {
         return true;
     }
     bytes = catchup_bytes(r->catchup);
@@ -599,7 +599,7 @@ static size_t build_batch(const struct hub *h, struct reader *r)
     size_t work = 1;
 
     ASSERT(r->state == BUILDING);
-    if (r->catchup == NULL) {
+    if (r->catchup == nullptr) {
         r->catchup = catchup_new(&(struct catchup_config){
             .history = h->config.history,
             .applier = node_applier(h->config.node),
@@ -622,7 +622,7 @@ static size_t build_batch(const struct hub *h, struct reader *r)
         break;
     case CATCHUP_OUTDATED:
         catchup_free(r->catchup);
-        r->catchup = NULL;
+        r->catchup = nullptr;
         break;
     case CATCHUP_BATCH:
         r->state = COMPLETE;
@@ -689,8 +689,8 @@ static size_t catch_up(struct task *t, size_t work_max)
     size_t work = 1;
 
     (void)work_max;
-    ASSERT(w != NULL && w->state == WATCHER_UNSYNCED);
-    ASSERT(s->reader == NULL || is_reader_for(s->reader, w));
+    ASSERT(w != nullptr && w->state == WATCHER_UNSYNCED);
+    ASSERT(s->reader == nullptr || is_reader_for(s->reader, w));
     if (w->is_pinned) {
         update_pin(w);
     }
@@ -706,7 +706,7 @@ static size_t catch_up(struct task *t, size_t work_max)
         leave_reader(s);
         unpin_stream(s);
         return work;
-    } else if (s->reader == NULL) {
+    } else if (s->reader == nullptr) {
         join_reader(s, w);
     } else if (!charge_reader(s) || s->reader->state == FETCHING) {
         /*
@@ -730,7 +730,7 @@ static size_t catch_up(struct task *t, size_t work_max)
 
 static uint8_t *copy_key(uint8_t *to, struct slice key, struct slice *copy)
 {
-    if (key.data == NULL) {
+    if (key.data == nullptr) {
         *copy = key;
         return to;
     }
@@ -764,7 +764,7 @@ void hub_add(struct hub_stream *s, struct watcher *w)
     struct interval_node *node = intervals_find(&h->intervals, w->from, w->to);
 
     w->stream = s;
-    w->range = node != NULL ? (struct watch_range *)node : range_new(h, w);
+    w->range = node != nullptr ? (struct watch_range *)node : range_new(h, w);
     w->from = w->range->node.from;
     w->to = w->range->node.to;
     TAILQ_INSERT_TAIL(&w->range->watchers, w, range_link);
@@ -792,11 +792,11 @@ void hub_remove(struct watcher *w)
     }
     TAILQ_REMOVE(&range->watchers, w, range_link);
     if (TAILQ_EMPTY(&range->watchers)) {
-        ASSERT(range->reader == NULL);
+        ASSERT(range->reader == nullptr);
         intervals_remove(&w->stream->hub->intervals, &range->node);
         free(range);
     }
-    w->range = NULL;
+    w->range = nullptr;
 }
 
 /* ---- new, free ----------------------------------------------------------- */
@@ -817,11 +817,11 @@ struct hub *hub_new(const struct hub_config *config)
 
 void hub_free(struct hub *h)
 {
-    if (h == NULL) {
+    if (h == nullptr) {
         return;
     }
     node_unlisten(h->config.node, on_changes, h);
-    while (h->intervals.root != NULL) {
+    while (h->intervals.root != nullptr) {
         struct watch_range *range = (struct watch_range *)h->intervals.root;
 
         hub_remove(TAILQ_FIRST(&range->watchers));
@@ -846,12 +846,12 @@ static void check_range(void *context, struct interval_node *node)
         const struct watcher *first = TAILQ_FIRST(&s->unsynced);
 
         ASSERT(w->range == range);
-        ASSERT(w->state == WATCHER_UNSYNCED ? first != NULL : !w->is_pinned);
-        ASSERT(first != NULL ? first->state == WATCHER_UNSYNCED
-                             : s->task.run_queue == NULL);
-        ASSERT(s->reader == NULL || is_reader_for(s->reader, first));
+        ASSERT(w->state == WATCHER_UNSYNCED ? first != nullptr : !w->is_pinned);
+        ASSERT(first != nullptr ? first->state == WATCHER_UNSYNCED
+                             : s->task.run_queue == nullptr);
+        ASSERT(s->reader == nullptr || is_reader_for(s->reader, first));
         ASSERT(s->charged == 0 ||
-               (s->reader != NULL && s->reader->charged_stream == s));
+               (s->reader != nullptr && s->reader->charged_stream == s));
     }
 }
 

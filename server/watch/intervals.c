@@ -6,8 +6,8 @@
 /* Compare the ends of two ranges. A missing end is greater than any key. */
 static int compare_ends(struct slice a, struct slice b)
 {
-    if (a.data == NULL || b.data == NULL) {
-        return (a.data == NULL) - (b.data == NULL);
+    if (a.data == nullptr || b.data == nullptr) {
+        return (a.data == nullptr) - (b.data == nullptr);
     }
     return slice_compare(a, b);
 }
@@ -24,10 +24,10 @@ static int compare(struct slice from, struct slice to,
 static void update(struct interval_node *node)
 {
     node->end = node->to;
-    if (node->left != NULL && compare_ends(node->left->end, node->end) > 0) {
+    if (node->left != nullptr && compare_ends(node->left->end, node->end) > 0) {
         node->end = node->left->end;
     }
-    if (node->right != NULL && compare_ends(node->right->end, node->end) > 0) {
+    if (node->right != nullptr && compare_ends(node->right->end, node->end) > 0) {
         node->end = node->right->end;
     }
 }
@@ -38,7 +38,7 @@ struct interval_node *intervals_find(const struct intervals *s,
     struct interval_node *node = s->root;
     int order;
 
-    while (node != NULL && (order = compare(from, to, node)) != 0) {
+    while (node != nullptr && (order = compare(from, to, node)) != 0) {
         node = order < 0 ? node->left : node->right;
     }
     return node;
@@ -48,8 +48,8 @@ struct interval_node *intervals_find(const struct intervals *s,
 static void split(struct interval_node *tree, const struct interval_node *node,
                   struct interval_node **left, struct interval_node **right)
 {
-    if (tree == NULL) {
-        *left = *right = NULL;
+    if (tree == nullptr) {
+        *left = *right = nullptr;
         return;
     }
     if (compare(node->from, node->to, tree) < 0) {
@@ -66,8 +66,8 @@ static void split(struct interval_node *tree, const struct interval_node *node,
 static struct interval_node *join(struct interval_node *left,
                                   struct interval_node *right)
 {
-    if (left == NULL || right == NULL) {
-        return left != NULL ? left : right;
+    if (left == nullptr || right == nullptr) {
+        return left != nullptr ? left : right;
     }
     if (left->priority > right->priority) {
         left->right = join(left->right, right);
@@ -81,7 +81,7 @@ static struct interval_node *join(struct interval_node *left,
 
 static void insert(struct interval_node **tree, struct interval_node *node)
 {
-    if (*tree == NULL || node->priority > (*tree)->priority) {
+    if (*tree == nullptr || node->priority > (*tree)->priority) {
         split(*tree, node, &node->left, &node->right);
         *tree = node;
     } else if (compare(node->from, node->to, *tree) < 0) {
@@ -95,14 +95,14 @@ static void insert(struct interval_node **tree, struct interval_node *node)
 void intervals_insert(struct intervals *s, struct interval_node *node)
 {
     node->priority = random_u64();
-    node->left = node->right = NULL;
+    node->left = node->right = nullptr;
     insert(&s->root, node);
 }
 
 static void remove_from(struct interval_node **tree,
                         const struct interval_node *node)
 {
-    ASSERT(*tree != NULL);
+    ASSERT(*tree != nullptr);
     if (*tree == node) {
         *tree = join(node->left, node->right);
         return;
@@ -123,7 +123,7 @@ static void visit_below(struct interval_node *node, struct slice key,
                                       struct interval_node *node),
                         void *context)
 {
-    while (node != NULL && compare_ends(node->end, key) > 0) {
+    while (node != nullptr && compare_ends(node->end, key) > 0) {
         visit_below(node->left, key, visit, context);
         if (slice_compare(node->from, key) > 0) {
             return;
@@ -146,7 +146,7 @@ static void visit_tree(struct interval_node *node,
                        void (*visit)(void *context, struct interval_node *node),
                        void *context)
 {
-    for (; node != NULL; node = node->right) {
+    for (; node != nullptr; node = node->right) {
         visit_tree(node->left, visit, context);
         visit(context, node);
     }

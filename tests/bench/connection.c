@@ -80,7 +80,7 @@ static void end_all(struct connection *c, uint64_t before_ns, enum outcome how)
         }
         if (c->session) {
             nghttp2_session_set_stream_user_data(c->session, r->stream_id,
-                                                 NULL);
+                                                 nullptr);
             nghttp2_submit_rst_stream(c->session, NGHTTP2_FLAG_NONE,
                                       r->stream_id, NGHTTP2_CANCEL);
         }
@@ -245,21 +245,21 @@ static void connection_lose(struct connection *c, const char *reason)
     c->error = reason;
     c->out.size = 0;
     nghttp2_session_del(c->session);
-    c->session = NULL;
+    c->session = nullptr;
     tls_session_free(c->tls);
-    c->tls = NULL;
+    c->tls = nullptr;
     end_all(c, UINT64_MAX, OUTCOME_LOST);
 }
 
 /* Start to connect to "host:port". Returns the socket, or -1. */
 static int connect_to(const char *address, const char **reason)
 {
-    struct addrinfo hints = {.ai_socktype = SOCK_STREAM}, *found = NULL;
+    struct addrinfo hints = {.ai_socktype = SOCK_STREAM}, *found = nullptr;
     const char *colon = strrchr(address, ':');
     char *host =
         mem_printf("%.*s", (int)(colon ? colon - address : 0), address);
     int fd = -1, one = 1;
-    int error = getaddrinfo(host, colon ? colon + 1 : NULL, &hints, &found);
+    int error = getaddrinfo(host, colon ? colon + 1 : nullptr, &hints, &found);
 
     free(host);
     if (error) {
@@ -295,7 +295,7 @@ bool connection_open(struct connection *c, const char **reason)
         return false;
     }
     c->session = session_new(c);
-    if (c->config.tls != NULL) {
+    if (c->config.tls != nullptr) {
         c->tls = tls_connect(c->config.tls, "localhost");
     }
     if (epoll_ctl(c->config.epoll, EPOLL_CTL_ADD, c->fd, &event)) {
@@ -381,7 +381,7 @@ void connection_submit(struct connection *c, struct request *r)
     r->body_sent = 0;
     r->answer_size = 0;
     r->grpc_status = -1;
-    r->stream_id = nghttp2_submit_request(c->session, NULL, headers,
+    r->stream_id = nghttp2_submit_request(c->session, nullptr, headers,
                                           ARRAY_LENGTH(headers), &body, r);
     ASSERT(r->stream_id > 0);
 }
@@ -401,7 +401,7 @@ static bool receive(struct connection *c, const uint8_t *data, size_t size)
     static uint8_t plain[READ_SIZE + TLS_RECORD_BYTES];
     ssize_t n = (ssize_t)size;
 
-    if (c->tls != NULL) {
+    if (c->tls != nullptr) {
         n = tls_decrypt(c->tls, data, size, plain);
         if (n < 0) {
             connection_lose(c, "TLS failed");
@@ -447,16 +447,16 @@ void connection_read(struct connection *c)
 static void gather(struct connection *c)
 {
     static struct buffer plain;
-    struct buffer *out = c->tls != NULL ? &plain : &c->out;
+    struct buffer *out = c->tls != nullptr ? &plain : &c->out;
     const uint8_t *data;
     ssize_t n;
 
     plain.size = 0;
-    while ((c->tls == NULL || tls_is_open(c->tls)) &&
+    while ((c->tls == nullptr || tls_is_open(c->tls)) &&
            (n = nghttp2_session_mem_send(c->session, &data)) > 0) {
         buffer_append(out, data, (size_t)n);
     }
-    if (c->tls != NULL) {
+    if (c->tls != nullptr) {
         tls_encrypt(c->tls, plain.data, plain.size, &c->out);
     }
 }

@@ -15,7 +15,7 @@ static uint64_t field_after(const char *at, int n)
     while (at && n-- > 0) {
         at = strchr(at + 1, ' ');
     }
-    return at ? strtoull(at, NULL, 10) : 0;
+    return at ? strtoull(at, nullptr, 10) : 0;
 }
 
 uint64_t cpu_of_process_us(pid_t pid)

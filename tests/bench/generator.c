@@ -140,13 +140,13 @@ static struct request *take_in_turn(struct generator *g)
     for (size_t i = 0; i < g->config.connections; i++) {
         size_t turn = g->next_connection++ % g->config.connections;
         struct connection *c = g->connections[turn];
-        struct request *r = connection_is_open(c) ? connection_take(c) : NULL;
+        struct request *r = connection_is_open(c) ? connection_take(c) : nullptr;
 
         if (r) {
             return r;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Open loop: send all that is due by now. */
@@ -174,7 +174,7 @@ static void set_timer(struct generator *g)
         .it_value.tv_nsec = (long)(g->next_due_ns % NS_PER_S),
     };
 
-    timerfd_settime(g->timer, TFD_TIMER_ABSTIME, &at, NULL);
+    timerfd_settime(g->timer, TFD_TIMER_ABSTIME, &at, nullptr);
 }
 
 /* ---- answers ------------------------------------------------------------- */
@@ -382,7 +382,7 @@ struct generator *generator_new(const struct generator_config *config,
     if (!open_connections(g, error, error_size) ||
         (config->watches > 0 && !open_watches(g, error, error_size))) {
         generator_free(g);
-        return NULL;
+        return nullptr;
     }
     return g;
 }

@@ -32,7 +32,7 @@ static struct generator *start(const struct options *o, struct tls *tls,
     if (g && o->load &&
         !generator_load(g, o->load_op, LOAD_TIMEOUT_MS, error, error_size)) {
         generator_free(g);
-        g = NULL;
+        g = nullptr;
     }
     return g;
 }
@@ -42,8 +42,8 @@ int main(int argc, char **argv)
     static struct stats stats;
     /* The generator accepts any certificate. */
     const struct tls_config any = {.check = TLS_CHECK_NONE};
-    struct tls *tls = NULL;
-    char *no_tls = NULL;
+    struct tls *tls = nullptr;
+    char *no_tls = nullptr;
     struct options o;
     struct workload *w;
     struct generator *g;

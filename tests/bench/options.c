@@ -55,7 +55,7 @@ static const struct {
     [OPTION_VALUE_SIZE] = {"value-size", "BYTES", "(256)"},
     [OPTION_KEY_SIZE] = {"key-size", "BYTES", "(16)"},
     [OPTION_KEYS] = {"keys", "N", "different keys (10000)"},
-    [OPTION_SERIALIZABLE] = {"serializable", NULL,
+    [OPTION_SERIALIZABLE] = {"serializable", nullptr,
                              "gets that may be stale: local reads"},
     [OPTION_REVISION] = {"revision", "N", "gets as of that revision"},
     [OPTION_DURATION] = {"duration", "SECONDS", "measured time (5)"},
@@ -66,11 +66,11 @@ static const struct {
                      "else as fast as answers come"},
     [OPTION_TIMEOUT] = {"timeout", "SECONDS", "give a request up (10)"},
     [OPTION_SEED] = {"seed", "N", "of the choice of keys (1)"},
-    [OPTION_NO_LOAD] = {"no-load", NULL,
+    [OPTION_NO_LOAD] = {"no-load", nullptr,
                         "do not put every key once before gets"},
     [OPTION_PIDS] = {"pids", "PID,...", "servers, to report their CPU time"},
-    [OPTION_JSON] = {"json", NULL, "report as one JSON object"},
-    [OPTION_HELP] = {"help", NULL, "this text"},
+    [OPTION_JSON] = {"json", nullptr, "report as one JSON object"},
+    [OPTION_HELP] = {"help", nullptr, "this text"},
 };
 
 [[noreturn]] static void fail(const char *what, const char *why)
@@ -130,11 +130,11 @@ static void parse_op(struct options *o, const char *text)
 static void parse_endpoints(struct options *o, char *list)
 {
     static const char scheme[] = "http://";
-    char *rest = NULL;
+    char *rest = nullptr;
 
     o->n_addresses = 0;
     for (char *s = strtok_r(list, ",", &rest); s;
-         s = strtok_r(NULL, ",", &rest)) {
+         s = strtok_r(nullptr, ",", &rest)) {
         o->tls = strncmp(s, "https://", 8) == 0;
         if (o->tls) {
             s += 8;
@@ -150,11 +150,11 @@ static void parse_endpoints(struct options *o, char *list)
 
 static void parse_pids(struct options *o, char *list)
 {
-    char *rest = NULL;
+    char *rest = nullptr;
 
     o->n_pids = 0;
     for (char *s = strtok_r(list, ",", &rest); s;
-         s = strtok_r(NULL, ",", &rest)) {
+         s = strtok_r(nullptr, ",", &rest)) {
         if (o->n_pids == OPTIONS_LIST_MAX) {
             fail("--pids", "at most 16");
         }
@@ -295,7 +295,7 @@ void options_parse(struct options *o, int argc, char **argv)
             options[i].argument ? required_argument : no_argument;
         longs[i].val = i;
     }
-    while ((id = getopt_long(argc, argv, "", longs, NULL)) != -1) {
+    while ((id = getopt_long(argc, argv, "", longs, nullptr)) != -1) {
         if (id == '?') {
             exit(2); /* getopt has said why */
         }

@@ -161,10 +161,10 @@ static void *serve(void *unused)
     (void)unused;
     rpc_limits_defaults(&limits);
     server = rpc_server_new(loop, &limits);
-    rpc_server_add(server, methods, ARRAY_LENGTH(methods), NULL);
+    rpc_server_add(server, methods, ARRAY_LENGTH(methods), nullptr);
     ck_assert_int_eq(rpc_server_listen(server, address, &port), 0);
     snprintf(address, sizeof(address), "127.0.0.1:%d", port);
-    event_add(stopper, NULL);
+    event_add(stopper, nullptr);
     pthread_barrier_wait(&listening);
     while (!stop) {
         event_base_loop(base, EVLOOP_ONCE);
@@ -174,7 +174,7 @@ static void *serve(void *unused)
     rpc_server_free(server);
     rpc_loop_free(loop);
     event_base_free(base);
-    return NULL;
+    return nullptr;
 }
 
 static void start_server_again(enum behaviour b)
@@ -183,8 +183,8 @@ static void start_server_again(enum behaviour b)
     puts_seen = 0;
     n_watches = 0;
     ck_assert_int_eq(pipe(stop_pipe), 0);
-    pthread_barrier_init(&listening, NULL, 2);
-    ck_assert_int_eq(pthread_create(&thread, NULL, serve, NULL), 0);
+    pthread_barrier_init(&listening, nullptr, 2);
+    ck_assert_int_eq(pthread_create(&thread, nullptr, serve, nullptr), 0);
     pthread_barrier_wait(&listening);
 }
 
@@ -197,7 +197,7 @@ static void start_server(enum behaviour b)
 static void stop_server(void)
 {
     ck_assert_int_eq(write(stop_pipe[1], "", 1), 1);
-    pthread_join(thread, NULL);
+    pthread_join(thread, nullptr);
     close(stop_pipe[0]);
     close(stop_pipe[1]);
     pthread_barrier_destroy(&listening);
@@ -395,5 +395,5 @@ TEST(refused_connection_is_reported)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -62,5 +62,5 @@ TEST(largest_possible_value_is_accepted)
 
 int main(void)
 {
-    return suite_run(reset, NULL);
+    return suite_run(reset, nullptr);
 }

@@ -55,12 +55,12 @@ TEST(put_has_key_and_value)
     size_t size;
     const uint8_t *data = message_of(workload_fill(w, OP_PUT, 42, body), &size);
     Etcdserverpb__PutRequest *m =
-        etcdserverpb__put_request__unpack(NULL, size, data);
+        etcdserverpb__put_request__unpack(nullptr, size, data);
 
     ck_assert_ptr_nonnull(m);
     key_is(m->key, "k00000000042");
     ck_assert_uint_eq(m->value.len, 300);
-    etcdserverpb__put_request__free_unpacked(m, NULL);
+    etcdserverpb__put_request__free_unpacked(m, nullptr);
 }
 
 TEST(get_requests_one_key)
@@ -68,13 +68,13 @@ TEST(get_requests_one_key)
     size_t size;
     const uint8_t *data = message_of(workload_fill(w, OP_GET, 7, body), &size);
     Etcdserverpb__RangeRequest *m =
-        etcdserverpb__range_request__unpack(NULL, size, data);
+        etcdserverpb__range_request__unpack(nullptr, size, data);
 
     ck_assert_ptr_nonnull(m);
     key_is(m->key, "k00000000007");
     ck_assert_uint_eq(m->range_end.len, 0);
     ck_assert(!m->serializable);
-    etcdserverpb__range_request__free_unpacked(m, NULL);
+    etcdserverpb__range_request__free_unpacked(m, nullptr);
 }
 
 TEST(txn_has_the_key_in_all_three_places)
@@ -82,7 +82,7 @@ TEST(txn_has_the_key_in_all_three_places)
     size_t size;
     const uint8_t *data = message_of(workload_fill(w, OP_TXN, 49, body), &size);
     Etcdserverpb__TxnRequest *m =
-        etcdserverpb__txn_request__unpack(NULL, size, data);
+        etcdserverpb__txn_request__unpack(nullptr, size, data);
 
     ck_assert_ptr_nonnull(m);
     ck_assert_uint_eq(m->n_compare, 1);
@@ -90,7 +90,7 @@ TEST(txn_has_the_key_in_all_three_places)
     key_is(m->compare[0]->key, "k00000000049");
     key_is(m->success[0]->request_put->key, "k00000000049");
     key_is(m->success[1]->request_range->key, "k00000000049");
-    etcdserverpb__txn_request__free_unpacked(m, NULL);
+    etcdserverpb__txn_request__free_unpacked(m, nullptr);
 }
 
 TEST(client_unlocks_the_key_of_its_own_lease)
@@ -99,19 +99,19 @@ TEST(client_unlocks_the_key_of_its_own_lease)
     const uint8_t *data =
         message_of(workload_fill(w, OP_LOCK, 15, body), &size);
     V3lockpb__LockRequest *lock =
-        v3lockpb__lock_request__unpack(NULL, size, data);
+        v3lockpb__lock_request__unpack(nullptr, size, data);
     V3lockpb__UnlockRequest *unlock;
 
     ck_assert_ptr_nonnull(lock);
     key_is(lock->name, "bench");
     ck_assert_int_eq(lock->lease, 0xabcf);
-    v3lockpb__lock_request__free_unpacked(lock, NULL);
+    v3lockpb__lock_request__free_unpacked(lock, nullptr);
 
     data = message_of(workload_fill(w, OP_UNLOCK, 15, body), &size);
-    unlock = v3lockpb__unlock_request__unpack(NULL, size, data);
+    unlock = v3lockpb__unlock_request__unpack(nullptr, size, data);
     ck_assert_ptr_nonnull(unlock);
     key_is(unlock->key, "bench/abcf");
-    v3lockpb__unlock_request__free_unpacked(unlock, NULL);
+    v3lockpb__unlock_request__free_unpacked(unlock, nullptr);
 }
 
 TEST(percentages_are_respected)

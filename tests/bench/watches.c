@@ -137,7 +137,7 @@ struct watches *watches_new(const struct watches_config *config,
         w->connections[i] = connection_new(&c);
         if (!connection_open(w->connections[i], reason)) {
             watches_free(w);
-            return NULL;
+            return nullptr;
         }
         connection_flush(w->connections[i]);
     }
@@ -160,7 +160,7 @@ void watches_start(struct watches *w)
 {
     for (size_t i = 0; i < w->n_connections; i++) {
         struct connection *c = w->connections[i];
-        struct request *r = connection_is_up(c) ? connection_take(c) : NULL;
+        struct request *r = connection_is_up(c) ? connection_take(c) : nullptr;
 
         if (!r) {
             continue;

@@ -65,7 +65,7 @@ static bool begin(struct rpc_call *c, enum fake_method m)
     }
     if (step.how == FAKE_FAIL || step.how == FAKE_RECORDED) {
         /* Only pawl's own errors get a name. The others are sent as by etcd. */
-        for (enum status st = ST_OK + 1; step.text != NULL && st < STATUS_COUNT;
+        for (enum status st = ST_OK + 1; step.text != nullptr && st < STATUS_COUNT;
              st++) {
             if (strncmp(step.text, "pawl: ", 6) == 0 &&
                 strcmp(step.text, status_text(st)) == 0) {
@@ -231,7 +231,7 @@ static void on_watch(struct rpc_call *c, const ProtobufCMessage *m)
         }
         if (f->garbles_watch) {
             f->garbles_watch = false;
-            send_event(c, to, NULL);
+            send_event(c, to, nullptr);
         }
         if (f->watch_revision != 0) {
             Mvccpb__KeyValue kv = MVCCPB__KEY_VALUE__INIT;
@@ -426,8 +426,8 @@ static void on_renew_many(struct rpc_call *c, const ProtobufCMessage *m)
 
 static void on_renew_half_close(struct rpc_call *c)
 {
-    if (rpc_call_context(c) != NULL) {
-        rpc_call_finish(c, GRPC_OK, NULL);
+    if (rpc_call_context(c) != nullptr) {
+        rpc_call_finish(c, GRPC_OK, nullptr);
     }
 }
 
@@ -524,7 +524,7 @@ static void on_status(struct rpc_call *c, const ProtobufCMessage *m)
     Etcdserverpb__StatusResponse to = ETCDSERVERPB__STATUS_RESPONSE__INIT;
     Etcdserverpb__ResponseHeader h = header();
     struct fake *f = rpc_call_service(c);
-    char *errors[] = {(char[]){"etcdserver: no leader"}, NULL};
+    char *errors[] = {(char[]){"etcdserver: no leader"}, nullptr};
 
     (void)m;
     if (begin(c, FAKE_STATUS)) {
@@ -532,7 +532,7 @@ static void on_status(struct rpc_call *c, const ProtobufCMessage *m)
         h.cluster_id = f->cluster_id != 0 ? f->cluster_id : h.cluster_id;
         to.version = (char[]){"3.5.0"};
         to.leader = 2;
-        if (f->no_leader != NULL) {
+        if (f->no_leader != nullptr) {
             errors[1] = (char *)(uintptr_t)f->no_leader; /* only read */
             to.leader = 0;
             to.errors = errors;
@@ -571,7 +571,7 @@ static void on_snapshot(struct rpc_call *c, const ProtobufCMessage *m)
         if (!f->without_hash) {
             send_piece(c, f->snapshot_hash, sizeof(f->snapshot_hash), 0);
         }
-        rpc_call_finish(c, GRPC_OK, NULL);
+        rpc_call_finish(c, GRPC_OK, nullptr);
     }
 }
 
@@ -627,7 +627,7 @@ static void on_subscribe_close(struct rpc_call *c)
     struct fake *f = rpc_call_service(c);
 
     if (f->subscription == c) {
-        f->subscription = NULL;
+        f->subscription = nullptr;
     }
 }
 
@@ -641,7 +641,7 @@ static void on_reports(evutil_socket_t fd, short what, void *context)
     ck_assert_ptr_nonnull(f->subscription);
     pthread_mutex_lock(&f->mutex);
     rpc_call_send(f->subscription, &f->reports->base);
-    f->reports = NULL;
+    f->reports = nullptr;
     pthread_cond_broadcast(&f->called);
     pthread_mutex_unlock(&f->mutex);
 }
@@ -829,7 +829,7 @@ static void *run(void *context)
             serve(f);
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* The thread starts with all signals blocked. */
@@ -839,8 +839,8 @@ static void start_thread(struct fake *f)
 
     sigfillset(&all);
     pthread_sigmask(SIG_SETMASK, &all, &before);
-    ck_assert_int_eq(pthread_create(&f->thread, NULL, run, f), 0);
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    ck_assert_int_eq(pthread_create(&f->thread, nullptr, run, f), 0);
+    pthread_sigmask(SIG_SETMASK, &before, nullptr);
 }
 
 static void start(struct fake *f, bool is_etcd)
@@ -850,14 +850,14 @@ static void start(struct fake *f, bool is_etcd)
     f->base = event_base_new();
     f->loop = rpc_loop_new(f->base);
     f->stop_fd = eventfd(0, EFD_CLOEXEC);
-    pthread_mutex_init(&f->mutex, NULL);
-    pthread_cond_init(&f->called, NULL);
+    pthread_mutex_init(&f->mutex, nullptr);
+    pthread_cond_init(&f->called, nullptr);
     f->stop_event = event_new(f->base, f->stop_fd, EV_READ, on_stop, f);
-    event_add(f->stop_event, NULL);
+    event_add(f->stop_event, nullptr);
     f->report_fd = eventfd(0, EFD_CLOEXEC);
     f->report_event =
         event_new(f->base, f->report_fd, EV_READ | EV_PERSIST, on_reports, f);
-    event_add(f->report_event, NULL);
+    event_add(f->report_event, nullptr);
     serve(f);
     snprintf(f->address, sizeof(f->address), "127.0.0.1:%d", f->port);
     start_thread(f);
@@ -878,7 +878,7 @@ void fake_stop(struct fake *f)
     uint64_t one = 1;
 
     ck_assert_int_eq(write(f->stop_fd, &one, sizeof(one)), sizeof(one));
-    pthread_join(f->thread, NULL);
+    pthread_join(f->thread, nullptr);
     rpc_server_free(f->server);
     rpc_loop_free(f->loop);
     event_free(f->stop_event);
@@ -939,7 +939,7 @@ void fake_send_reports(struct fake *f, const Pawl__V1__SubscribeResponse *m)
     pthread_mutex_lock(&f->mutex);
     f->reports = m;
     ck_assert_int_eq(eventfd_write(f->report_fd, 1), 0);
-    while (f->reports != NULL) {
+    while (f->reports != nullptr) {
         pthread_cond_wait(&f->called, &f->mutex);
     }
     pthread_mutex_unlock(&f->mutex);

@@ -17,11 +17,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     ASSERT(ok == (!ZSTD_isError(n) && n <= SNAPSHOT_CHUNK_BYTES));
     if (ok) {
         m.checksum = snapshot_checksum(0, plain, n) ^ 1;
-        ASSERT(check_chunk(&in, &m) != NULL);
+        ASSERT(check_chunk(&in, &m) != nullptr);
         m.checksum ^= 1;
-        ASSERT((check_chunk(&in, &m) == NULL) == (n > 0));
+        ASSERT((check_chunk(&in, &m) == nullptr) == (n > 0));
         in.header.size--;
-        ASSERT(check_chunk(&in, &m) != NULL);
+        ASSERT(check_chunk(&in, &m) != nullptr);
     }
     free(in.uncompressed);
     return 0;

@@ -21,7 +21,7 @@ static void put_entry(struct applier *a, raft_term term, const uint8_t *data,
         .term = term,
         .type = RAFT_ENTRY_COMMAND,
         .size = size,
-        .data = size > 0 ? data : NULL,
+        .data = size > 0 ? data : nullptr,
     };
     struct apply_result out;
     struct arena arena;

@@ -16,7 +16,7 @@ static bool set(void *context, const char *section, const char *name,
 {
     (void)context;
     (void)section;
-    ASSERT(value == NULL ||
+    ASSERT(value == nullptr ||
            strlen(value) > 0); /* an empty setting is skipped */
     return strcmp(name, "rejected") != 0;
 }
@@ -28,7 +28,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 
     ASSERT(fd >= 0 && write(fd, data, size) == (ssize_t)size);
     snprintf(path, sizeof(path), "/proc/self/fd/%d", fd);
-    (void)configfile_read(path, set, NULL); /* most inputs are invalid */
+    (void)configfile_read(path, set, nullptr); /* most inputs are invalid */
     close(fd);
     return 0;
 }

@@ -50,7 +50,7 @@ static bool load_row(struct applier *a, const struct changeset_row *row)
         return applier_load_revmeta(a, &row->revmeta);
     default:
         ASSERT(row->kind == CHANGESET_KV);
-        return applier_load_change(a, &row->kv) != NULL;
+        return applier_load_change(a, &row->kv) != nullptr;
     }
 }
 

@@ -151,7 +151,7 @@ static void expand(struct buffer *b, bool client, const uint8_t *data,
     if (client) {
         buffer_append(b, preface, sizeof(preface) - 1);
     }
-    put_frame(b, 4, 0, 0, NULL, 0);
+    put_frame(b, 4, 0, 0, nullptr, 0);
     while (size >= 4) {
         size_t n = data[3];
 
@@ -192,8 +192,8 @@ static void start_calls(struct rpc_channel *ch)
 
     for (int i = 0; i < 4; i++) {
         struct rpc_call *c = rpc_call_start(
-            ch, "/t.T/C", &etcdserverpb__range_response__descriptor, NULL, 0,
-            i == 3 ? 60000 : 0, &events, NULL);
+            ch, "/t.T/C", &etcdserverpb__range_response__descriptor, nullptr, 0,
+            i == 3 ? 60000 : 0, &events, nullptr);
 
         rpc_call_send(c, &request.base);
         if (i < 2) {
@@ -243,8 +243,8 @@ static void attack_server(struct rpc_loop *loop, int fd, int peer,
     limits.streams_max = 8;
     limits.memory = &memory;
     s = rpc_server_new(loop, &limits);
-    rpc_server_add(s, methods, ARRAY_LENGTH(methods), NULL);
-    server_accept(s, fd, &address, NULL);
+    rpc_server_add(s, methods, ARRAY_LENGTH(methods), nullptr);
+    server_accept(s, fd, &address, nullptr);
     exchange_bytes(loop, peer, b);
     rpc_server_free(s);
 }

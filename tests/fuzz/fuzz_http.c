@@ -51,7 +51,7 @@ static void on_watch(struct rpc_call *c, const ProtobufCMessage *m)
 
 static void on_half_close(struct rpc_call *c)
 {
-    rpc_call_finish(c, GRPC_OK, NULL);
+    rpc_call_finish(c, GRPC_OK, nullptr);
 }
 
 static const struct rpc_method methods[] = {
@@ -109,11 +109,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     limits.message_bytes_max = 1000;
     limits.header_bytes_max = 1000;
     s = rpc_server_new(loop, &limits);
-    rpc_server_add(s, methods, ARRAY_LENGTH(methods), NULL);
+    rpc_server_add(s, methods, ARRAY_LENGTH(methods), nullptr);
     g = gateway_new(
         &(struct gateway_config){.origins = "http://a", .serves_json = true});
     gateway_serve(g, s);
-    server_accept(s, fds[0], &address, NULL);
+    server_accept(s, fds[0], &address, nullptr);
     exchange_bytes(loop, fds[1], data + 1, size - 1,
                    data[0] > 0 ? data[0] : size);
     rpc_server_free(s);

@@ -23,8 +23,8 @@ static bool import(struct ctl_import *im, enum ctl_source source,
 
     fclose(ctl.err);
     free(ctl.input);
-    ASSERT(ok == (strstr(message, "nothing was changed") == NULL));
-    ASSERT(!ok || memchr(data, 0, size) == NULL); /* JSON has no zero byte */
+    ASSERT(ok == (strstr(message, "nothing was changed") == nullptr));
+    ASSERT(!ok || memchr(data, 0, size) == nullptr); /* JSON has no zero byte */
     return ok;
 }
 

@@ -66,10 +66,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     n = json_scan(&scan, data + 1, size - 1);
     if (json_read(type, (struct slice){data + 1, n}, &packed, error)) {
         ProtobufCMessage *m =
-            protobuf_c_message_unpack(type, NULL, packed.size, packed.data);
+            protobuf_c_message_unpack(type, nullptr, packed.size, packed.data);
 
-        ASSERT(m != NULL);
-        protobuf_c_message_free_unpacked(m, NULL);
+        ASSERT(m != nullptr);
+        protobuf_c_message_free_unpacked(m, nullptr);
         check_again(type, &packed);
     }
     buffer_release(&packed);

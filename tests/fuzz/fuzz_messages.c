@@ -37,13 +37,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     call.receives = types[data[0] % ARRAY_LENGTH(types)];
     arena_init(&a);
     m = call_decode(&call, &a, data + 1, size - 1);
-    if (m != NULL) {
+    if (m != nullptr) {
         size_t packed = protobuf_c_message_get_packed_size(m);
         uint8_t *out = mem_alloc(packed + 1, 1);
 
         ASSERT(protobuf_c_message_pack(m, out) == packed);
         /* A message that is encoded again must decode. */
-        ASSERT(call_decode(&call, &a, out, packed) != NULL);
+        ASSERT(call_decode(&call, &a, out, packed) != nullptr);
         free(out);
     }
     arena_release(&a);

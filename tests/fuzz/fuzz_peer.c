@@ -35,7 +35,7 @@ static void try_members(struct arena *a, const struct raft_configuration *c)
     struct members ms = {};
     Pawl__Command__V1__MemberList *list = members_decode(c, a);
 
-    if (list != NULL) {
+    if (list != nullptr) {
         members_update(&ms, c, list);
         members_release(&ms);
     }
@@ -67,7 +67,7 @@ static void try_snapshot_header(struct arena *a, const uint8_t *data,
     Pawl__Peer__V1__SnapshotHeader out = PAWL__PEER__V1__SNAPSHOT_HEADER__INIT;
     struct snapshot_header h, again;
 
-    if (m == NULL || !snapshot_header_decode(m, &h)) {
+    if (m == nullptr || !snapshot_header_decode(m, &h)) {
         return;
     }
     snapshot_header_encode(&h, &out);

@@ -21,7 +21,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         for (size_t i = 0; i < n; i++) {
             char *address = url_address(list[i]);
 
-            ASSERT(address != NULL && strncmp(list[i], "https://", 8) == 0);
+            ASSERT(address != nullptr && strncmp(list[i], "https://", 8) == 0);
             free(address);
         }
         url_list_free(list, n);

@@ -27,12 +27,12 @@ static void try_urls(const char *text)
         char *address = url_address(list[i]);
         char *url, *again;
 
-        if (address == NULL) {
+        if (address == nullptr) {
             continue;
         }
         url = mem_printf("http://%s", address);
         again = url_address(url);
-        ASSERT(again != NULL && strcmp(again, address) == 0);
+        ASSERT(again != nullptr && strcmp(again, address) == 0);
         free(again);
         free(url);
         free(address);

@@ -81,12 +81,12 @@ static SSL_CTX *new_peer_context(const struct cert *c)
 {
     SSL_CTX *ctx = SSL_CTX_new(TLS_method());
 
-    ASSERT(ctx != NULL);
-    if (c != NULL) {
+    ASSERT(ctx != nullptr);
+    if (c != nullptr) {
         BIO *cert = BIO_new_mem_buf(c->certificate, -1);
         BIO *key = BIO_new_mem_buf(c->key, -1);
-        X509 *x = PEM_read_bio_X509(cert, NULL, NULL, NULL);
-        EVP_PKEY *k = PEM_read_bio_PrivateKey(key, NULL, NULL, NULL);
+        X509 *x = PEM_read_bio_X509(cert, nullptr, nullptr, nullptr);
+        EVP_PKEY *k = PEM_read_bio_PrivateKey(key, nullptr, nullptr, nullptr);
 
         ASSERT(SSL_CTX_use_certificate(ctx, x) == 1);
         ASSERT(SSL_CTX_use_PrivateKey(ctx, k) == 1);
@@ -117,15 +117,15 @@ static void set_up(void)
 
     random_state = 1;
     ASSERT(RAND_set_rand_method(&method) == 1);
-    ASSERT(cert_create(&request, NULL, &setup.cert, &error));
+    ASSERT(cert_create(&request, nullptr, &setup.cert, &error));
     ASSERT(write(fd, setup.cert.certificate, strlen(setup.cert.certificate)) >
            0);
     config.ca_file = path;
     config.cert = setup.cert.certificate;
     config.key = setup.cert.key;
     setup.tls = tls_context_new(&config, &error);
-    ASSERT(setup.tls != NULL);
-    setup.peer[0] = new_peer_context(NULL);
+    ASSERT(setup.tls != nullptr);
+    setup.peer[0] = new_peer_context(nullptr);
     setup.peer[1] = new_peer_context(&setup.cert);
     free(path);
 }
@@ -139,7 +139,7 @@ static void peer_open(struct peer *p, int fd, uint8_t choice)
     p->ssl = SSL_new(setup.peer[(choice & 5) != 4]);
     p->in = BIO_new(BIO_s_mem());
     p->out = BIO_new(BIO_s_mem());
-    ASSERT(p->ssl != NULL && p->in != NULL && p->out != NULL);
+    ASSERT(p->ssl != nullptr && p->in != nullptr && p->out != nullptr);
     SSL_set_bio(p->ssl, p->in, p->out);
     if ((choice & 2) != 0) {
         SSL_set_max_proto_version(p->ssl, TLS1_2_VERSION);
@@ -326,7 +326,7 @@ static void attack_channel(struct rpc_loop *loop, int fd, struct peer *p,
     ch = rpc_channel_new(loop, &config);
     channel_adopt(ch, fd);
     c = rpc_call_start(ch, "/t.T/A", &etcdserverpb__range_response__descriptor,
-                       NULL, 0, 0, &events, NULL);
+                       nullptr, 0, 0, &events, nullptr);
     rpc_call_send(c, &request.base);
     rpc_call_half_close(c);
     follow_script(loop, p, data, size);
@@ -340,7 +340,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct peer peer;
     int fds[2];
 
-    if (setup.tls == NULL) {
+    if (setup.tls == nullptr) {
         set_up();
     }
     if (size == 0 || socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, fds)) {

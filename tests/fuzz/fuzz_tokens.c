@@ -74,8 +74,8 @@ static void append_base64(struct buffer *b, const void *data, size_t size)
 
 static void sign_claims(struct buffer *b, const uint8_t *data, size_t size)
 {
-    const uint8_t *end = size > 0 ? memchr(data, '\n', size) : NULL;
-    size_t head = end != NULL ? (size_t)(end - data) : size;
+    const uint8_t *end = size > 0 ? memchr(data, '\n', size) : nullptr;
+    size_t head = end != nullptr ? (size_t)(end - data) : size;
     uint8_t key[sizeof(KEY) - 1 + 8], signature[32];
     uint64_t cluster = CLUSTER;
 
@@ -83,11 +83,11 @@ static void sign_claims(struct buffer *b, const uint8_t *data, size_t size)
     memcpy(key + sizeof(KEY) - 1, &cluster, 8);
     append_base64(b, data, head);
     buffer_append(b, ".", 1);
-    if (end != NULL) {
+    if (end != nullptr) {
         append_base64(b, end + 1, size - head - 1);
     }
     ASSERT(HMAC(EVP_sha256(), key, sizeof(key), b->data, b->size, signature,
-                NULL) != NULL);
+                nullptr) != nullptr);
     buffer_append(b, ".", 1);
     append_base64(b, signature, sizeof(signature));
 }
@@ -113,7 +113,7 @@ static void try_simple(uint8_t kind, const uint8_t *data, size_t size)
     struct buffer b = {};
     struct arena arena;
 
-    if (t == NULL) {
+    if (t == nullptr) {
         a = new_auth();
         t = tokens_new("simple", 300, CLUSTER, error, sizeof(error));
     }
@@ -148,11 +148,11 @@ static struct jwt_key *new_key(void)
     const char *why;
     struct jwt_key *k;
 
-    ASSERT(cert_create(&request, NULL, &c, &error));
+    ASSERT(cert_create(&request, nullptr, &c, &error));
     k = jwt_key_new("ES256",
                     (struct slice){(const uint8_t *)c.key, strlen(c.key)},
                     (struct slice){}, &why);
-    ASSERT(k != NULL);
+    ASSERT(k != nullptr);
     cert_release(&c);
     return k;
 }
@@ -164,7 +164,7 @@ static void try_jwt(uint8_t kind, const uint8_t *data, size_t size)
     struct buffer b = {};
     struct arena arena;
 
-    if (key == NULL) {
+    if (key == nullptr) {
         key = new_key();
     }
     arena_init(&arena);

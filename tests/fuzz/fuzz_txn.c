@@ -10,7 +10,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    char *message = NULL;
+    char *message = nullptr;
     size_t message_size = 0;
     FILE *in = fmemopen((void *)(uintptr_t)data, size, "r");
     FILE *err = open_memstream(&message, &message_size);
@@ -18,7 +18,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct pawl_txn *t = pawl_txn_new();
     bool ok;
 
-    ASSERT(in != NULL && err != NULL);
+    ASSERT(in != nullptr && err != nullptr);
     ok = ctl_read_txn(&ctl, in, t);
     fclose(in);
     fclose(err);

@@ -21,7 +21,7 @@ static bool run_file(const char *path)
     uint8_t *input;
     size_t n;
 
-    if (f == NULL) {
+    if (f == nullptr) {
         perror(path);
         return false;
     }
@@ -33,7 +33,7 @@ static bool run_file(const char *path)
     fclose(f);
     /* Without spare bytes, so that the sanitizer sees a read past the end. */
     input = malloc(b.size);
-    ASSERT(input != NULL);
+    ASSERT(input != nullptr);
     memcpy(input, b.data, b.size);
     (void)LLVMFuzzerTestOneInput(input, b.size);
     free(input);
@@ -48,10 +48,10 @@ static bool run(const char *path)
     struct dirent *entry;
     bool good = true;
 
-    if (d == NULL) {
+    if (d == nullptr) {
         return run_file(path);
     }
-    while ((entry = readdir(d)) != NULL) {
+    while ((entry = readdir(d)) != nullptr) {
         char *file;
 
         if (entry->d_name[0] == '.') {

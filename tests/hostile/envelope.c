@@ -147,7 +147,7 @@ static void draw_header(struct envelope *e, uint64_t *rng)
     while (n-- > 0) {
         envelope_add_header(e, h.name, h.value);
     }
-    if (!is_word && second_header.name != NULL) {
+    if (!is_word && second_header.name != nullptr) {
         envelope_add_header(e, second_header.name, second_header.value);
     }
 }

@@ -36,20 +36,20 @@ struct builder {
 
 static void builder_init(struct builder *b, const struct flood *f)
 {
-    const char *json = f->is_http1 ? json_call_path_of(f->method->path) : NULL;
+    const char *json = f->is_http1 ? json_call_path_of(f->method->path) : nullptr;
 
     b->flood = f;
     b->rng = f->envelope_seed;
-    snprintf(b->path, sizeof(b->path), json != NULL ? "/v3%s" : "%s",
-             json != NULL ? json : f->method->path);
+    snprintf(b->path, sizeof(b->path), json != nullptr ? "/v3%s" : "%s",
+             json != nullptr ? json : f->method->path);
     envelope_init(&b->envelope, f->envelope_seed,
-                  f->route != NULL ? f->route : b->path, f->route != NULL);
-    if (f->token != NULL) {
+                  f->route != nullptr ? f->route : b->path, f->route != nullptr);
+    if (f->token != nullptr) {
         envelope_add_header(&b->envelope,
                             f->is_http1 ? "authorization" : "token", f->token);
     }
     for (size_t i = 0;
-         i < ARRAY_LENGTH(f->metadata) && f->metadata[i].name != NULL; i++) {
+         i < ARRAY_LENGTH(f->metadata) && f->metadata[i].name != nullptr; i++) {
         envelope_add_header(&b->envelope, f->metadata[i].name,
                             f->metadata[i].value);
     }
@@ -57,7 +57,7 @@ static void builder_init(struct builder *b, const struct flood *f)
 
 static bool has_client_streams(const struct flood *f)
 {
-    return f->route == NULL && f->method->client_streams;
+    return f->route == nullptr && f->method->client_streams;
 }
 
 static void convert_to_json(const ProtobufCMessageDescriptor *type,
@@ -81,7 +81,7 @@ static void append_message(struct builder *b, size_t number,
     const struct flood *f = b->flood;
     struct buffer message = {};
 
-    request_pack(&f->pattern, number, &message, NULL);
+    request_pack(&f->pattern, number, &message, nullptr);
     if (f->is_http1) {
         convert_to_json(f->method->request, &message);
     }
@@ -200,7 +200,7 @@ static void build_output(struct builder *b, struct flood *f, size_t connection)
     }
     while (!is_last) {
         /* Most requests for a route have no body. */
-        if (f->route == NULL || b->envelope.is_chunked) {
+        if (f->route == nullptr || b->envelope.is_chunked) {
             append_message(b, f->first_number + connection + stride * n, &body);
         }
         is_last = ++n == f->n_requests || out->size + body.size >= bytes_max;
@@ -325,7 +325,7 @@ void flood_print(const struct flood *f)
     builder_init(&b, f);
     envelope_print(&b.envelope);
     envelope_release(&b.envelope);
-    if (f->route == NULL) {
+    if (f->route == nullptr) {
         request_pack(&f->pattern, f->first_number, &request, &text);
         buffer_append(&text, "", 1);
         printf("    %s (%zu bytes)\n", (const char *)text.data, request.size);

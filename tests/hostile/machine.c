@@ -240,7 +240,7 @@ static void run_next_batch(struct worker *w)
     struct job *j;
     uint64_t before_ns, before_cpu_us, cost_ns, main_limit_ns = limit_ns;
 
-    while ((j = STAILQ_FIRST(&w->batch)) != NULL) {
+    while ((j = STAILQ_FIRST(&w->batch)) != nullptr) {
         STAILQ_REMOVE_HEAD(&w->batch, link);
         j->done(j);
     }
@@ -253,7 +253,7 @@ static void run_next_batch(struct worker *w)
     STAILQ_CONCAT(&w->batch, &w->todo);
     if (!STAILQ_EMPTY(&w->batch)) {
         w->config.run(w->config.context, &w->batch);
-        w->has_background = w->config.background != NULL;
+        w->has_background = w->config.background != nullptr;
     }
     cost_ns = main_ns - before_ns;
     main_ns = before_ns;
@@ -282,7 +282,7 @@ bool machine_run_workers(const struct event_base *base)
 
 void worker_free(struct worker *w)
 {
-    if (w == NULL) {
+    if (w == nullptr) {
         return;
     }
     while (has_work(w)) {

@@ -99,7 +99,7 @@ static void begin_start(struct pawld *m, size_t i, const char *directory,
         .release = &this_release,
         .key = &m->key,
         /* As with a CA, keys are not compared: there is no TLS. */
-        .trust = trust_new(NULL, &m->key, true),
+        .trust = trust_new(nullptr, &m->key, true),
     };
 
     if (options_parse(&m->options, ARRAY_LENGTH(argv), argv) != OPTIONS_RUN) {
@@ -166,7 +166,7 @@ bool member_iteration(struct pawld *m)
     bool is_busy = machine_run_workers(base);
 
     event_base_loop(base, EVLOOP_ONCE | EVLOOP_NONBLOCK);
-    if (m->daemon == NULL) {
+    if (m->daemon == nullptr) {
         continue_start(m);
         return false;
     }
@@ -186,7 +186,7 @@ static void on_drained(void *context)
 
 void member_end_startup(struct pawld *m)
 {
-    rpc_server_drain(m->starting, on_drained, NULL);
+    rpc_server_drain(m->starting, on_drained, nullptr);
     (void)member_iteration(m);
     rpc_server_free(m->starting);
     open_starting_port(m);

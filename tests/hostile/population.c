@@ -26,13 +26,13 @@ static void on_done(struct node_proposal *p, enum status st,
     if (st != ST_OK) {
         log_die("the store cannot be populated: %s", status_text(st));
     }
-    p->done = NULL;
+    p->done = nullptr;
 }
 
 static void complete(struct batch *b)
 {
     for (; b->n > 0; b->n--) {
-        while (b->proposals[b->n - 1].done != NULL) {
+        while (b->proposals[b->n - 1].done != nullptr) {
             (void)b->step();
         }
     }

@@ -138,9 +138,9 @@ static bool has_own_change(const struct service *s, raft_index index)
             e->type == RAFT_ENTRY_COMMAND
                 ? pawl__command__v1__command__unpack(&arena.allocator, e->size,
                                                      e->data)
-                : NULL;
+                : nullptr;
 
-        has = c != NULL && (c->by_member || c->uptime_added > 0);
+        has = c != nullptr && (c->by_member || c->uptime_added > 0);
     }
     arena_release(&arena);
     return has;
@@ -244,7 +244,7 @@ static void check_request(struct trial *t, const struct cause *cause)
      * error.
      */
     slot = lease_find_slot(leases, t->session, t->sequence % LEASE_SLOTS);
-    if (cause->has_session && !cause->lacks_leases && slot != NULL &&
+    if (cause->has_session && !cause->lacks_leases && slot != nullptr &&
         slot->sequence == t->sequence) {
         before.effects[DIGEST] = after.effects[DIGEST];
         before.effects[SENDER_SHARE] +=
@@ -268,7 +268,7 @@ static bool is_covered(const struct trial *t)
     enum method_kind kind = ((const struct method *)t->method)->kind;
     bool is_write = kind == METHOD_WRITE || kind == METHOD_FENCED;
 
-    return is_write && t->run->user == NULL ? t->n_rejected_at_apply > 0
+    return is_write && t->run->user == nullptr ? t->n_rejected_at_apply > 0
                                             : t->n_rejected > 0;
 }
 

@@ -27,7 +27,7 @@ __attribute__((format(printf, 2, 3))) static void print(struct buffer *b,
     va_start(arguments, format);
     vsnprintf(text, sizeof(text), format, arguments);
     va_end(arguments);
-    if (b != NULL) {
+    if (b != nullptr) {
         buffer_append(b, text, strlen(text));
     }
 }
@@ -85,7 +85,7 @@ struct walk {
 
 static bool is_named(const ProtobufCFieldDescriptor *f, const char *part)
 {
-    return strcasestr(f->name, part) != NULL;
+    return strcasestr(f->name, part) != nullptr;
 }
 
 static bool is_key(const ProtobufCFieldDescriptor *f)
@@ -212,7 +212,7 @@ static void pack_repeated(struct walk *w, const ProtobufCFieldDescriptor *f,
         w->rng = rng;
         pack_field(w, f, out);
         w->number++;
-        w->text = NULL;
+        w->text = nullptr;
     }
     w->text = text;
     print(text, " x%" PRId64, n);
@@ -245,15 +245,15 @@ static bool is_present(struct walk *w, const ProtobufCMessageDescriptor *type,
 
 static bool removes_data(const ProtobufCMessageDescriptor *type)
 {
-    return strstr(type->name, "Delete") != NULL ||
-           strstr(type->name, "LeaseRevoke") != NULL ||
-           strstr(type->name, "Compaction") != NULL;
+    return strstr(type->name, "Delete") != nullptr ||
+           strstr(type->name, "LeaseRevoke") != nullptr ||
+           strstr(type->name, "Compaction") != nullptr;
 }
 
 static void pack_message(struct walk *w, const ProtobufCMessageDescriptor *type,
                          struct buffer *out)
 {
-    const ProtobufCFieldDescriptor *one = NULL; /* of its oneof */
+    const ProtobufCFieldDescriptor *one = nullptr; /* of its oneof */
     uint64_t n_cases = 0;
 
     if (w->depth == DEPTH_MAX ||
@@ -272,7 +272,7 @@ static void pack_message(struct walk *w, const ProtobufCMessageDescriptor *type,
                                                    : pack_field)(w, f, out);
         }
     }
-    if (one != NULL) {
+    if (one != nullptr) {
         pack_field(w, one, out);
     }
     print(w->text, " }");
@@ -284,9 +284,9 @@ void request_pack(const struct pattern *p, size_t number, struct buffer *out,
 {
     struct walk w = {p, p->seed, number, .text = text};
 
-    if (p->pack != NULL) {
+    if (p->pack != nullptr) {
         p->pack(number, out);
-    } else if (p->part == NULL) {
+    } else if (p->part == nullptr) {
         pack_message(&w, p->type, out);
     }
     for (size_t i = 0; i < p->n_parts; i++) {

@@ -138,7 +138,7 @@ fail(const char *format, ...)
     vprintf(format, arguments);
     va_end(arguments);
     printf("\n  %s, %zu members, %s users, %s a quorum\n", run.shape->name,
-           run.n_members, run.token != NULL ? "with" : "without",
+           run.n_members, run.token != nullptr ? "with" : "without",
            !run.wave_lacks_quorum ? "with" : "without");
     for (size_t i = 0; i < run.n_floods; i++) {
         flood_print(&run.floods[i]);
@@ -170,7 +170,7 @@ static struct service_config *config_of_target(void)
 static void on_message(struct rpc_call *c, const ProtobufCMessage *m)
 {
     if (m->descriptor == &etcdserverpb__authenticate_response__descriptor &&
-        run.hostile_token == NULL) {
+        run.hostile_token == nullptr) {
         run.hostile_token =
             mem_strdup(((const Etcdserverpb__AuthenticateResponse *)m)->token);
     } else if (m->descriptor ==
@@ -219,11 +219,11 @@ static void call(struct calls *calls, const char *path,
                  const ProtobufCMessageDescriptor *response)
 {
     static const struct rpc_call_events events = {on_message, on_close};
-    const char *token = run.token != NULL ? run.token : "";
+    const char *token = run.token != nullptr ? run.token : "";
     const struct rpc_metadata user = {"token",
                                       {(const uint8_t *)token, strlen(token)}};
     struct rpc_call *c =
-        rpc_call_start(run.channel, path, response, &user, run.token != NULL,
+        rpc_call_start(run.channel, path, response, &user, run.token != nullptr,
                        10000, &events, calls);
 
     calls->path = path;
@@ -334,7 +334,7 @@ static bool step(void)
 
     for (size_t i = 0; i < run.n_members; i++) {
         struct pawld *m = &run.members[i];
-        bool has_started = m->daemon != NULL;
+        bool has_started = m->daemon != nullptr;
         uint64_t before = machine_work(), work;
         uint64_t before_us = machine_cpu_us();
 
@@ -344,14 +344,14 @@ static bool step(void)
         machine_limit_work(has_started ? iteration_work_max() : 0,
                            on_long_iteration);
         is_busy |= member_iteration(m);
-        machine_limit_work(0, NULL);
+        machine_limit_work(0, nullptr);
         check_cpu_time(has_started ? (machine_cpu_us() - before_us) / 1000 : 0);
         work = has_started ? machine_work() - before : 0;
         is_busy |= work > 100;
         run.worst.iteration_work =
             work > run.worst.iteration_work ? work : run.worst.iteration_work;
     }
-    if (run.channel != NULL) {
+    if (run.channel != nullptr) {
         quiet_iteration();
     }
     machine_sleep(is_busy ? 200 : 2000);
@@ -556,11 +556,11 @@ static void call_auth(const char *name, const char *packed,
 {
     const struct rpc_method *m = find_method(name);
     ProtobufCMessage *request = protobuf_c_message_unpack(
-        m->request, NULL, strlen(packed), (const uint8_t *)packed);
+        m->request, nullptr, strlen(packed), (const uint8_t *)packed);
 
     call(&run.others, m->path, request, response);
     wait_for_calls(0);
-    protobuf_c_message_free_unpacked(request, NULL);
+    protobuf_c_message_free_unpacked(request, nullptr);
 }
 
 /*
@@ -667,11 +667,11 @@ static struct flood draw_any_request(bool may_remove)
     if (draw(&run.rng, 3) == 0) {
         f.route = gateway_route_path(draw(&run.rng, run.n_routes));
     }
-    if (f.route != NULL || draw(&run.rng, 8) == 0) {
+    if (f.route != nullptr || draw(&run.rng, 8) == 0) {
         f.port = (enum port)draw(&run.rng, PORTS);
     }
-    f.is_http1 = draw(&run.rng, f.route != NULL ? 10 : 2) > 0;
-    f.token = draw(&run.rng, 8) > 0 ? f.token : NULL;
+    f.is_http1 = draw(&run.rng, f.route != nullptr ? 10 : 2) > 0;
+    f.token = draw(&run.rng, 8) > 0 ? f.token : nullptr;
     f.envelope_seed = draw(&run.rng, UINT64_MAX);
     return f;
 }
@@ -874,12 +874,12 @@ static void start_cluster(const char *directory, bool has_users,
     signal(SIGABRT, on_abort);
     members_bootstrap(run.members, run.n_members, directory);
     for (size_t i = 0; i < run.n_members; i++) {
-        while (run.members[i].daemon == NULL) {
+        while (run.members[i].daemon == nullptr) {
             (void)step();
         }
     }
-    rpc_server_each_method(run.target->clients, add_method, NULL);
-    while (gateway_route_path(run.n_routes) != NULL) {
+    rpc_server_each_method(run.target->clients, add_method, nullptr);
+    while (gateway_route_path(run.n_routes) != nullptr) {
         run.n_routes++;
     }
     population_add(&run.population, run.target->daemon->node, step);
@@ -1003,7 +1003,7 @@ void search_rejections(uint64_t seed, const char *directory)
         .methods = run.methods,
         .n_methods = run.n_methods,
         .shape = &shape,
-        .user = run.hostile_token != NULL ? "u" : NULL,
+        .user = run.hostile_token != nullptr ? "u" : nullptr,
         .token = run.hostile_token,
         .seed = seed,
         .send = send_alone,
@@ -1016,12 +1016,12 @@ void search_rejections(uint64_t seed, const char *directory)
 static void add_flood(const struct attack *a)
 {
     run.floods[run.n_floods++] = (struct flood){
-        .method = a->route != NULL ? run.methods[0] : find_method(a->method),
+        .method = a->route != nullptr ? run.methods[0] : find_method(a->method),
         .route = a->route,
         .is_http1 = a->is_http1,
         .pattern = {.part = a->part, .n_parts = a->n_parts, .pack = a->pack},
         .token = run.hostile_token,
-        .is_varied = a->pack != NULL,
+        .is_varied = a->pack != nullptr,
         .n_requests = a->n_requests,
         .n_streams = 1,
         .n_connections = a->n_connections,
@@ -1047,7 +1047,7 @@ void search_repeat(const struct attack *a, const char *directory)
     }
     run.iteration_work_max = a->iteration_work_max;
     run.limit_includes_input = a->limit_includes_input;
-    run.is_staged = a->first != NULL;
+    run.is_staged = a->first != nullptr;
     if (run.is_staged) {
         add_flood(a->first);
     }

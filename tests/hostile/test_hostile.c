@@ -261,17 +261,17 @@ static bool passes(const char *program, const struct attack *attack,
     int status = 1;
     pid_t child;
 
-    if (base == NULL) { /* prefer a file system in memory */
+    if (base == nullptr) { /* prefer a file system in memory */
         base = access("/dev/shm", W_OK) == 0 ? "/dev/shm" : "/tmp";
     }
     directory = mem_printf("%s/pawl-hostile-XXXXXX", base);
-    if (attack == NULL) {
+    if (attack == nullptr) {
         printf("seed=%" PRIu64 " ", seed);
     }
     fflush(stdout);
-    child = mkdtemp(directory) != NULL ? fork() : -1;
+    child = mkdtemp(directory) != nullptr ? fork() : -1;
     if (child == 0) {
-        if (attack != NULL) {
+        if (attack != nullptr) {
             search_repeat(attack, directory);
         } else {
             run(seed, directory);
@@ -283,10 +283,10 @@ static bool passes(const char *program, const struct attack *attack,
         if (child > 0 && WIFSIGNALED(status)) {
             printf("%s\n", strsignal(WTERMSIG(status)));
         }
-        report_failure(attack != NULL             ? attack->shape.name
+        report_failure(attack != nullptr             ? attack->shape.name
                        : run == search_rejections ? "rejections"
                                                   : "search");
-        if (attack == NULL) {
+        if (attack == nullptr) {
             printf("  to repeat it: %s %" PRIu64 "\n", program, seed);
         }
     }
@@ -298,12 +298,12 @@ static bool passes(const char *program, const struct attack *attack,
 /* If wanted is NULL, all names are wanted. */
 static bool is_wanted(const char *name, const char *wanted)
 {
-    while (wanted != NULL && *name != '\0' &&
+    while (wanted != nullptr && *name != '\0' &&
            *wanted == (*name == ' ' ? '_' : *name)) {
         name++;
         wanted++;
     }
-    return wanted == NULL || (*name == '\0' && *wanted == '\0');
+    return wanted == nullptr || (*name == '\0' && *wanted == '\0');
 }
 
 /* Both ends of each connection are in this process. */
@@ -319,37 +319,37 @@ static void allow_many_files(void)
 
 int main(int argc, char **argv)
 {
-    const char *name = argc > 1 ? argv[1] : NULL;
+    const char *name = argc > 1 ? argv[1] : nullptr;
     size_t n_runs = 0, n_passed = 0;
 
     signal(SIGPIPE, SIG_IGN);
     allow_many_files();
-    if (name != NULL && name[0] >= '0' && name[0] <= '9') {
-        uint64_t seed = strtoull(name, NULL, 0);
-        time_t end = time(NULL) + (argc > 2 ? strtol(argv[2], NULL, 10) : 0);
+    if (name != nullptr && name[0] >= '0' && name[0] <= '9') {
+        uint64_t seed = strtoull(name, nullptr, 0);
+        time_t end = time(nullptr) + (argc > 2 ? strtol(argv[2], nullptr, 10) : 0);
 
         do {
             for (size_t i = 0; i < ARRAY_LENGTH(runs); i++) {
-                if (is_wanted(runs[i].name, argc > 3 ? argv[3] : NULL)) {
-                    n_passed += passes(argv[0], NULL, runs[i].run, seed);
+                if (is_wanted(runs[i].name, argc > 3 ? argv[3] : nullptr)) {
+                    n_passed += passes(argv[0], nullptr, runs[i].run, seed);
                     n_runs++;
                 }
             }
             seed++;
-        } while (time(NULL) < end);
+        } while (time(nullptr) < end);
     }
     for (size_t i = 0; i < ARRAY_LENGTH(attacks); i++) {
         if (is_wanted(attacks[i].shape.name, name)) {
-            n_passed += passes(argv[0], &attacks[i], NULL, 0);
+            n_passed += passes(argv[0], &attacks[i], nullptr, 0);
             n_runs++;
         }
     }
     for (uint64_t seed = 0; seed < 2 && is_wanted("rejections", name); seed++) {
-        n_passed += passes(argv[0], NULL, search_rejections, seed);
+        n_passed += passes(argv[0], nullptr, search_rejections, seed);
         n_runs++;
     }
-    for (size_t i = 0; name == NULL && i < ARRAY_LENGTH(runs); i++, n_runs++) {
-        n_passed += passes(argv[0], NULL, runs[i].run, DEFAULT_SEED);
+    for (size_t i = 0; name == nullptr && i < ARRAY_LENGTH(runs); i++, n_runs++) {
+        n_passed += passes(argv[0], nullptr, runs[i].run, DEFAULT_SEED);
     }
     printf("%zu passed, %zu failed\n", n_passed, n_runs - n_passed);
     return n_runs == 0 || n_passed < n_runs;

@@ -191,7 +191,7 @@ static const struct shape shapes[] = {
      .has_many_keys = true, .puts_after = 30, .n_values = 1},
     {"watchers of the history", WATCH, pack_watch_of_history, 50, 65535,
      .puts_before = 1, .puts_after = 1, .n_values = 2},
-    {"watchers through the JSON API", NULL, NULL, 50,
+    {"watchers through the JSON API", nullptr, nullptr, 50,
      .puts_after = 1, .n_values = 1},
     {"observers", "/v3electionpb.Election/Observe", pack_observe, 100, 65535,
      .puts_after = 1, .n_values = 1},
@@ -213,7 +213,7 @@ static void append_grpc_call(struct buffer *b, size_t client)
     shape->pack(&request, client);
     wire_message(&body, &request);
     wire_preface(b, shape->window);
-    wire_call(b, 1, shape->path, NULL, 0);
+    wire_call(b, 1, shape->path, nullptr, 0);
     wire_data(b, 1, &body, strcmp(shape->path, WATCH) != 0);
     buffer_release(&request);
     buffer_release(&body);
@@ -240,7 +240,7 @@ static void start_client(size_t i)
     int fd = connect_client(i);
     struct buffer b = {};
 
-    if (shape->path != NULL) {
+    if (shape->path != nullptr) {
         append_grpc_call(&b, i);
     } else {
         buffer_append(&b, json, strlen(json));
@@ -264,7 +264,7 @@ static void shrink_send_buffers(void)
 static bool read_all(size_t n_clients)
 {
     static uint8_t data[1 << 17];
-    uint8_t letter = shape->path != NULL ? LETTER : 'V';
+    uint8_t letter = shape->path != nullptr ? LETTER : 'V';
     bool has_read = false;
 
     for (size_t i = 0; i < n_clients; i++) {
@@ -282,7 +282,7 @@ static bool read_all(size_t n_clients)
 
 static bool all_have_their_values(void)
 {
-    size_t n_letters = shape->path != NULL ? LARGE : LARGE / 3 * 4;
+    size_t n_letters = shape->path != nullptr ? LARGE : LARGE / 3 * 4;
 
     for (size_t i = 0; i < shape->n_clients; i++) {
         if (clients[i].n_letters < shape->n_values * n_letters) {
@@ -356,7 +356,7 @@ static void on_put(struct node_proposal *p, enum status st,
 {
     (void)result;
     ck_assert_int_eq(st, ST_OK);
-    p->done = NULL;
+    p->done = nullptr;
 }
 
 static void put(size_t number)
@@ -380,7 +380,7 @@ static void put(size_t number)
     cmd.put = &rq;
     arena_init(&arena);
     node_propose(member.daemon->node, &proposal, &cmd, &arena, false);
-    while (proposal.done != NULL) {
+    while (proposal.done != nullptr) {
         (void)run_iteration();
     }
     arena_release(&arena);
@@ -390,7 +390,7 @@ static void start_member(void)
 {
     members_bootstrap(&member, 1, directory);
     shrink_send_buffers();
-    while (member.daemon == NULL ||
+    while (member.daemon == nullptr ||
            raft_role(node_raft(member.daemon->node)) != RAFT_LEADER) {
         (void)run_iteration();
     }
@@ -444,7 +444,7 @@ TEST(J6_memory_for_slow_clients_is_counted_and_limited,
     }
     run_until_quiet(20, 0);
 
-    for (size_t i = 0; i < shape->n_clients && shape->path != NULL; i++) {
+    for (size_t i = 0; i < shape->n_clients && shape->path != nullptr; i++) {
         struct buffer b = {};
 
         wire_window(&b, WIRE_WINDOW_MAX);
@@ -479,7 +479,7 @@ static void incomplete_requests(struct buffer *b)
     grpc_put_prefix(part, 1500000);
     wire_preface(b, WIRE_WINDOW_DEFAULT);
     for (uint32_t i = 0; i < 8; i++) {
-        wire_call(b, 2 * i + 1, "/etcdserverpb.KV/Put", NULL, 0);
+        wire_call(b, 2 * i + 1, "/etcdserverpb.KV/Put", nullptr, 0);
         wire_data(b, 2 * i + 1, &body, false);
     }
 }
@@ -498,7 +498,7 @@ static void incomplete_json(struct buffer *b)
 static void many_watches(struct buffer *b)
 {
     wire_preface(b, WIRE_WINDOW_DEFAULT);
-    wire_call(b, 1, WATCH, NULL, 0);
+    wire_call(b, 1, WATCH, nullptr, 0);
     for (size_t i = 0; i < 5000; i++) {
         struct buffer request = {}, body = {};
 
@@ -515,7 +515,7 @@ static void many_streams(struct buffer *b)
 {
     wire_preface(b, WIRE_WINDOW_DEFAULT);
     for (uint32_t i = 0; i < 5000; i++) {
-        wire_call(b, 2 * i + 1, "/etcdserverpb.Lease/LeaseKeepAlive", NULL, 0);
+        wire_call(b, 2 * i + 1, "/etcdserverpb.Lease/LeaseKeepAlive", nullptr, 0);
     }
 }
 
@@ -598,15 +598,15 @@ int main(void)
     int status;
 
     directory =
-        mem_printf("%s/pawl-memory-XXXXXX", base != NULL ? base : "/tmp");
-    if (mkdtemp(directory) == NULL || getrlimit(RLIMIT_NOFILE, &files) != 0) {
+        mem_printf("%s/pawl-memory-XXXXXX", base != nullptr ? base : "/tmp");
+    if (mkdtemp(directory) == nullptr || getrlimit(RLIMIT_NOFILE, &files) != 0) {
         perror(directory);
         return 1;
     }
     files.rlim_cur = files.rlim_max; /* both ends of each connection */
     (void)setrlimit(RLIMIT_NOFILE, &files);
     signal(SIGPIPE, SIG_IGN);
-    status = suite_run(NULL, NULL);
+    status = suite_run(nullptr, nullptr);
     (void)suite_remove_tree(directory);
     free(directory);
     return status;

@@ -23,14 +23,14 @@ __attribute__((constructor(101))) static void mutant_init(void)
 {
     const char *id = getenv("MUTANT_ID"), *path = getenv("MUTANT_HITS");
 
-    mutant_id = id != NULL ? strtol(id, NULL, 10) : 0;
-    if (mutant_hits == NULL && path != NULL) {
+    mutant_id = id != nullptr ? strtol(id, nullptr, 10) : 0;
+    if (mutant_hits == nullptr && path != nullptr) {
         /* The simulator has replaced open() and close(). */
         int fd = (int)syscall(SYS_openat, AT_FDCWD, path, O_RDWR);
 
         if (fd >= 0) {
             mutant_hits =
-                mmap(NULL, MUTANT_HITS_BYTES, PROT_WRITE, MAP_SHARED, fd, 0);
+                mmap(nullptr, MUTANT_HITS_BYTES, PROT_WRITE, MAP_SHARED, fd, 0);
             syscall(SYS_close, fd);
         }
     }
@@ -38,7 +38,7 @@ __attribute__((constructor(101))) static void mutant_init(void)
 
 static inline bool mutant_is_on(long id)
 {
-    if (mutant_hits != NULL) {
+    if (mutant_hits != nullptr) {
         mutant_hits[id] = 1;
     }
     return mutant_id == id;

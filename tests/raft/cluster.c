@@ -65,7 +65,7 @@ struct server *cluster_at(struct cluster *c, raft_id id)
 static struct raft_entry copy_entry(const struct raft_entry *e)
 {
     struct raft_entry copy = *e;
-    uint8_t *data = NULL;
+    uint8_t *data = nullptr;
 
     if (e->size > 0) {
         data = raft_mem_alloc(e->size, 1);
@@ -87,7 +87,7 @@ static struct raft_message copy_message(const struct raft_message *m)
     struct raft_message copy = *m;
     struct raft_entry *entries;
 
-    copy.entries = NULL;
+    copy.entries = nullptr;
     if (m->n_entries > 0) {
         entries = raft_mem_alloc(m->n_entries, sizeof(*entries));
         for (size_t i = 0; i < m->n_entries; i++) {
@@ -309,7 +309,7 @@ static void check_new_leader(struct cluster *c, struct server *s)
 
         /* A paused candidate may learn of its victory after a later term. */
         FAIL_IF(c->known[i].is_committed && c->known[i].commit_term <= term &&
-                    (e == NULL || e->term != c->known[i].committed.term),
+                    (e == nullptr || e->term != c->known[i].committed.term),
                 "O4: leader %llu of term %llu lacks committed %llu", (ull)s->id,
                 (ull)term, (ull)i);
     }
@@ -473,7 +473,7 @@ static void disk_finish(struct cluster *c, struct disk *d)
 {
     struct disk_write w = d->writes[0];
 
-    if (w.restore != NULL) {
+    if (w.restore != nullptr) {
         disk_restore(d, w.restore);
     }
     if (w.truncate_from != 0) {
@@ -527,11 +527,11 @@ static void start(const struct cluster *c, struct server *s, raft_index applied)
         .first_prev_term = d->prev_term,
         .first_prev_checksum = d->prev_checksum,
         .abstain_term = d->abstain_term,
-        .configuration = d->prev_index > 0 ? &d->configuration : NULL,
+        .configuration = d->prev_index > 0 ? &d->configuration : nullptr,
         .entries = d->entries,
         .n_entries = d->n_entries,
         .last_applied = applied,
-        .snapshot = s->installed.index > 0 ? &s->installed : NULL,
+        .snapshot = s->installed.index > 0 ? &s->installed : nullptr,
     };
 
     s->config.seed += s->starts * 7919;
@@ -567,7 +567,7 @@ static void make_server(struct cluster *c, raft_id id)
     first.checksum = raft_entry_checksum(0, &first);
     s->id = id;
     raft_options_defaults(&s->config);
-    if (c->options.config != NULL) {
+    if (c->options.config != nullptr) {
         s->config = *c->options.config;
     }
     s->config.id = id;
@@ -697,7 +697,7 @@ void cluster_work(struct cluster *c, struct server *s)
 {
     struct raft_ready rd;
 
-    while (s->raft != NULL && raft_get_ready(s->raft, &rd)) {
+    while (s->raft != nullptr && raft_get_ready(s->raft, &rd)) {
         if (rd.batch != 0) {
             disk_begin(c, &s->disk, &rd);
         }
@@ -728,7 +728,7 @@ void cluster_work(struct cluster *c, struct server *s)
 
 void cluster_sync(struct cluster *c, struct server *s, size_t n)
 {
-    while (s->raft != NULL && n > 0 && s->disk.n_writes > 0) {
+    while (s->raft != nullptr && n > 0 && s->disk.n_writes > 0) {
         uint64_t batch = s->disk.writes[0].batch;
 
         disk_finish(c, &s->disk);
@@ -763,7 +763,7 @@ enum raft_status cluster_deliver_copy(struct cluster *c, size_t i)
     struct server *s = cluster_at(c, m->to);
     enum raft_status st = RAFT_OK;
 
-    if (s->raft != NULL && !c->partitioned[m->from][m->to] &&
+    if (s->raft != nullptr && !c->partitioned[m->from][m->to] &&
         !is_competing_vote(c, m)) {
         st = raft_step(s->raft, m);
         check_server(c, s);
@@ -776,7 +776,7 @@ enum raft_status cluster_deliver(struct cluster *c, size_t i)
     raft_id from = c->packets[i].message.from;
     struct server *s = cluster_at(c, c->packets[i].message.to);
     enum raft_server_role role;
-    bool knows = s->raft == NULL ||
+    bool knows = s->raft == nullptr ||
                  cluster_role(raft_configuration_now(s->raft), from, &role);
     enum raft_status st = cluster_deliver_copy(c, i);
 
@@ -806,7 +806,7 @@ void cluster_settle(struct cluster *c)
             struct server *s = &c->servers[k];
 
             cluster_work(c, s);
-            if (!s->disk.held && s->disk.n_writes > 0 && s->raft != NULL) {
+            if (!s->disk.held && s->disk.n_writes > 0 && s->raft != nullptr) {
                 cluster_sync(c, s, s->disk.n_writes);
                 moved = true;
             }
@@ -833,7 +833,7 @@ void cluster_clock(struct cluster *c, raft_id id)
 {
     struct server *s = cluster_at(c, id);
 
-    if (s->raft != NULL) {
+    if (s->raft != nullptr) {
         raft_tick(s->raft);
         check_server(c, s);
     }
@@ -843,7 +843,7 @@ void cluster_tick_one(struct cluster *c, raft_id id, unsigned n)
 {
     struct server *s = cluster_at(c, id);
 
-    for (; n > 0 && s->raft != NULL; n--) {
+    for (; n > 0 && s->raft != nullptr; n--) {
         raft_tick(s->raft);
         check_server(c, s);
         cluster_settle(c);
@@ -854,7 +854,7 @@ void cluster_tick(struct cluster *c, unsigned n)
 {
     for (; n > 0; n--) {
         for (size_t i = 0; i < c->n; i++) {
-            if (c->servers[i].raft != NULL) {
+            if (c->servers[i].raft != nullptr) {
                 raft_tick(c->servers[i].raft);
                 check_server(c, &c->servers[i]);
             }
@@ -870,7 +870,7 @@ static void tell_sender(struct cluster *c, raft_id from, raft_id to,
 {
     struct server *s = cluster_at(c, from);
 
-    if (s->raft != NULL) {
+    if (s->raft != nullptr) {
         raft_snapshot_sent(s->raft, to, index, ok);
         check_server(c, s);
     }
@@ -886,7 +886,7 @@ void cluster_crash(struct cluster *c, raft_id id, size_t n_survive)
     s->disk.n_writes = 0;
     s->n_pending = 0;
     raft_free(s->raft);
-    s->raft = NULL;
+    s->raft = nullptr;
     /* What was only in memory may be forgotten. */
     s->term_seen = s->disk.hard_state.term;
 }
@@ -895,7 +895,7 @@ void cluster_restart(struct cluster *c, raft_id id, raft_index applied)
 {
     struct server *s = cluster_at(c, id);
 
-    FAIL_IF(s->raft != NULL, "%llu runs", (ull)id);
+    FAIL_IF(s->raft != nullptr, "%llu runs", (ull)id);
     FAIL_IF(applied > s->applied, "applied never rises by a restart");
     if (applied < s->disk.prev_index) {
         applied = s->disk.prev_index;
@@ -913,7 +913,7 @@ void cluster_lose_end(struct cluster *c, raft_id id, raft_index last)
     struct server *s = cluster_at(c, id);
     struct disk *d = &s->disk;
 
-    FAIL_IF(s->raft != NULL, "%llu runs", (ull)id);
+    FAIL_IF(s->raft != nullptr, "%llu runs", (ull)id);
     FAIL_IF(last < s->applied, "the state has applied more");
     d->lost_last = d->prev_index + d->n_entries;
     while (d->prev_index + d->n_entries > last) {
@@ -930,7 +930,7 @@ void cluster_compact(struct cluster *c, raft_id id, raft_index index)
     /*
      * A pending restore is written first, and leaves fewer entries to compact.
      */
-    if (s->raft != NULL && index > s->disk.prev_index && index <= s->applied &&
+    if (s->raft != nullptr && index > s->disk.prev_index && index <= s->applied &&
         index >= raft_first_index(s->raft)) {
         raft_compact(s->raft, index);
         disk_compact(&s->disk, index);
@@ -964,7 +964,7 @@ void cluster_transfer_arrives(struct cluster *c, size_t i)
     struct server *s = cluster_at(c, t->to);
     enum raft_status st;
 
-    if (s->raft == NULL || c->partitioned[t->from][t->to]) {
+    if (s->raft == nullptr || c->partitioned[t->from][t->to]) {
         cluster_transfer_fails(c, i);
         return;
     }
@@ -1036,7 +1036,7 @@ enum raft_status cluster_members(struct cluster *c, raft_id id,
 
     cluster_parse_members(&k, members);
     st = raft_propose_configuration(s->raft, &k, &place);
-    if (st == RAFT_OK && index != NULL) {
+    if (st == RAFT_OK && index != nullptr) {
         *index = place;
     }
     raft_configuration_release(&k);
@@ -1082,7 +1082,7 @@ void cluster_elect(struct cluster *c, raft_id id)
             /* Let the others forget their leader, but not campaign. */
             struct server *o = cluster_at(c, other);
 
-            if (o->raft != NULL && other != id &&
+            if (o->raft != nullptr && other != id &&
                 i < s->config.election_ticks &&
                 raft_role(o->raft) == RAFT_FOLLOWER) {
                 raft_tick(o->raft);
@@ -1101,7 +1101,7 @@ raft_id cluster_leader(struct cluster *c)
     for (size_t i = 0; i < c->n; i++) {
         struct raft *r = c->servers[i].raft;
 
-        if (r != NULL && raft_current_term(r) >= term) {
+        if (r != nullptr && raft_current_term(r) >= term) {
             bool leads = raft_role(r) == RAFT_LEADER;
 
             leader = leads                          ? c->servers[i].id
@@ -1121,7 +1121,7 @@ enum raft_status cluster_propose(struct cluster *c, raft_id id,
     enum raft_status st;
 
     st = raft_propose(s->raft, text, strlen(text), &place);
-    if (st == RAFT_OK && index != NULL) {
+    if (st == RAFT_OK && index != nullptr) {
         *index = place;
     }
     check_server(c, s);

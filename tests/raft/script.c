@@ -103,7 +103,7 @@ static void print_status(struct script *s, const struct server *v)
 {
     raft_id leader;
 
-    if (v->raft == NULL) {
+    if (v->raft == nullptr) {
         print(s, "%llu down\n", (ull)v->id);
         return;
     }
@@ -120,7 +120,7 @@ static void print_log(struct script *s, const struct server *v)
 {
     static const char *const types[] = {"", "", "noop", "config"};
 
-    if (v->raft == NULL) {
+    if (v->raft == nullptr) {
         print(s, "%llu down\n", (ull)v->id);
         return;
     }
@@ -231,7 +231,7 @@ static void set_option(struct script *s, struct cluster_options *o,
                        struct raft_options *config, const char *w)
 {
     const char *value = strchr(w, '=');
-    size_t n = value != NULL ? number(s, value + 1) : 0;
+    size_t n = value != nullptr ? number(s, value + 1) : 0;
 
     if (strncmp(w, "spares=", 7) == 0) {
         o->n_spares = n;
@@ -268,7 +268,7 @@ static void do_nodes(struct script *s, const struct command *c)
     for (size_t i = 2; i < c->n; i++) {
         set_option(s, &o, &config, c->words[i]);
     }
-    if (s->cluster != NULL) {
+    if (s->cluster != nullptr) {
         cluster_free(s->cluster);
     }
     s->cluster = cluster_new(&o);
@@ -305,7 +305,7 @@ static void do_work(struct script *s, const struct command *c)
 static void do_propose(struct script *s, const struct command *c)
 {
     raft_id id = number(s, word(s, c, 1));
-    enum raft_status st = cluster_propose(s->cluster, id, word(s, c, 2), NULL);
+    enum raft_status st = cluster_propose(s->cluster, id, word(s, c, 2), nullptr);
 
     if (st != RAFT_OK) {
         print(s, "%llu: %s\n", (ull)id, raft_status_text(st));
@@ -344,7 +344,7 @@ static void do_compact(struct script *s, const struct command *c)
 
 static void print_members(struct script *s, const struct server *v)
 {
-    if (v->raft == NULL) {
+    if (v->raft == nullptr) {
         print(s, "%llu down\n", (ull)v->id);
         return;
     }
@@ -363,7 +363,7 @@ static void do_members(struct script *s, const struct command *c)
         return;
     }
     id = number(s, word(s, c, 1));
-    st = cluster_members(s->cluster, id, word(s, c, 2), NULL);
+    st = cluster_members(s->cluster, id, word(s, c, 2), nullptr);
     if (st != RAFT_OK) {
         print(s, "%llu: %s\n", (ull)id, raft_status_text(st));
     }
@@ -504,10 +504,10 @@ static const struct {
 static void run_line(struct script *s, const char *text)
 {
     struct command c = {.n = 0};
-    char *copy = strdup(text), *rest = NULL;
+    char *copy = strdup(text), *rest = nullptr;
 
-    for (char *w = strtok_r(copy, " ", &rest); w != NULL;
-         w = strtok_r(NULL, " ", &rest)) {
+    for (char *w = strtok_r(copy, " ", &rest); w != nullptr;
+         w = strtok_r(nullptr, " ", &rest)) {
         if (c.n == WORDS_MAX) {
             fail(s, "too many words", text);
         }
@@ -515,7 +515,7 @@ static void run_line(struct script *s, const char *text)
     }
     for (size_t i = 0; i < sizeof(commands) / sizeof(commands[0]); i++) {
         if (c.n > 0 && strcmp(commands[i].name, c.words[0]) == 0) {
-            if (s->cluster == NULL && commands[i].run != do_nodes) {
+            if (s->cluster == nullptr && commands[i].run != do_nodes) {
                 fail(s, "nodes comes first", text);
             }
             commands[i].run(s, &c);
@@ -531,12 +531,12 @@ static void run_line(struct script *s, const char *text)
 static char *read_all(const char *path)
 {
     FILE *f = fopen(path, "r");
-    char *text = NULL;
+    char *text = nullptr;
     size_t size = 0;
     FILE *memory;
     int c;
 
-    if (f == NULL) {
+    if (f == nullptr) {
         perror(path);
         abort();
     }
@@ -554,14 +554,14 @@ static void end_block(struct script *s, FILE *result, char **output,
                       size_t *size)
 {
     if (!s->printed) {
-        for (size_t i = 0; s->cluster != NULL && i < s->cluster->n; i++) {
+        for (size_t i = 0; s->cluster != nullptr && i < s->cluster->n; i++) {
             print_status(s, &s->cluster->servers[i]);
         }
     }
     fclose(s->out);
     fputs(*output, result);
     free(*output);
-    *output = NULL;
+    *output = nullptr;
     s->out = open_memstream(output, size);
     s->printed = false;
 }
@@ -572,18 +572,18 @@ static void end_block(struct script *s, FILE *result, char **output,
  */
 static void replay(struct script *s, char *text, FILE *result)
 {
-    char *output = NULL;
+    char *output = nullptr;
     size_t size = 0;
     bool in_expected = false;
 
     s->out = open_memstream(&output, &size);
-    for (char *line = text, *next; line != NULL; line = next) {
+    for (char *line = text, *next; line != nullptr; line = next) {
         next = strchr(line, '\n');
-        if (next != NULL) {
+        if (next != nullptr) {
             *next++ = '\0';
         }
         s->line++;
-        if (next == NULL && *line == '\0') {
+        if (next == nullptr && *line == '\0') {
             break;
         }
         if (in_expected && *line != '\0') {
@@ -606,7 +606,7 @@ static void write_all(const char *path, const char *text)
 {
     FILE *f = fopen(path, "w");
 
-    if (f == NULL) {
+    if (f == nullptr) {
         perror(path);
         abort();
     }
@@ -617,7 +617,7 @@ static void write_all(const char *path, const char *text)
 int script_check(const char *path)
 {
     struct script s = {.path = path};
-    char *before = read_all(path), *text = strdup(before), *after = NULL;
+    char *before = read_all(path), *text = strdup(before), *after = nullptr;
     size_t size = 0;
     FILE *result = open_memstream(&after, &size);
     const char *rewrite = getenv("REWRITE");
@@ -626,7 +626,7 @@ int script_check(const char *path)
     replay(&s, text, result);
     fclose(result);
     differs = strcmp(before, after) != 0;
-    if (differs && rewrite != NULL && strcmp(rewrite, "1") == 0) {
+    if (differs && rewrite != nullptr && strcmp(rewrite, "1") == 0) {
         write_all(path, after);
         differs = 0;
     }
@@ -634,7 +634,7 @@ int script_check(const char *path)
         fprintf(stderr, "---- %s expects\n%s---- but is\n%s", path, before,
                 after);
     }
-    if (s.cluster != NULL) {
+    if (s.cluster != nullptr) {
         cluster_free(s.cluster);
     }
     free(before);

@@ -79,7 +79,7 @@ const struct raft_message *single_sent(const struct single *s,
 {
     size_t i = cluster_find(s->cluster, type, 1, to);
 
-    return i == SIZE_MAX ? NULL : &s->cluster->packets[i].message;
+    return i == SIZE_MAX ? nullptr : &s->cluster->packets[i].message;
 }
 
 const struct raft_message *single_expect_sent(const struct single *s,
@@ -88,7 +88,7 @@ const struct raft_message *single_expect_sent(const struct single *s,
 {
     const struct raft_message *m = single_sent(s, type, to);
 
-    ck_assert_msg(m != NULL, "no message of type %d was sent to %llu",
+    ck_assert_msg(m != nullptr, "no message of type %d was sent to %llu",
                   (int)type, (unsigned long long)to);
     return m;
 }
@@ -128,7 +128,7 @@ enum raft_status single_append(struct single *s, raft_id from, raft_term term,
                               .log_term = prev_term,
                               .commit = commit,
                               .n_entries = n,
-                              .entries = n > 0 ? entries : NULL,
+                              .entries = n > 0 ? entries : nullptr,
                           });
 }
 
@@ -182,7 +182,7 @@ const char *single_terms(const struct single *s)
     for (raft_index i = 1; i <= last && i < sizeof(terms); i++) {
         const struct raft_entry *e = raft_entry_at(s->raft, i);
 
-        terms[i - 1] = e != NULL ? (char)('0' + e->term) : '.';
+        terms[i - 1] = e != nullptr ? (char)('0' + e->term) : '.';
     }
     terms[last] = '\0';
     return terms;

@@ -269,7 +269,7 @@ TEST(B14_C3_truncation_restores_the_older_configuration)
 {
     struct config_history h;
 
-    config_history_init(&h, 0, NULL);
+    config_history_init(&h, 0, nullptr);
     push(&h, 1, 3);
     push(&h, 5, 4);
     push(&h, 6, 5);
@@ -284,7 +284,7 @@ TEST(compaction_keeps_the_configuration_as_of_its_index)
 {
     struct config_history h;
 
-    config_history_init(&h, 0, NULL);
+    config_history_init(&h, 0, nullptr);
     push(&h, 1, 3);
     push(&h, 5, 4);
     push(&h, 9, 5);
@@ -300,7 +300,7 @@ TEST(C4_configuration_at_an_index_is_the_last_one_up_to_that_index)
 {
     struct config_history h;
 
-    config_history_init(&h, 0, NULL);
+    config_history_init(&h, 0, nullptr);
     push(&h, 1, 3);
     push(&h, 5, 4);
     ck_assert_uint_eq(config_history_at(&h, 0)->n_servers, 0);
@@ -316,7 +316,7 @@ TEST(C4_restore_keeps_configurations_of_remaining_entries)
     struct raft_configuration two = of(2);
     struct config_history h;
 
-    config_history_init(&h, 0, NULL);
+    config_history_init(&h, 0, nullptr);
     push(&h, 1, 3);
     push(&h, 5, 4);
     push(&h, 9, 5);
@@ -336,7 +336,7 @@ TEST(configurations_between_two_indexes_are_found)
 {
     struct config_history h;
 
-    config_history_init(&h, 0, NULL);
+    config_history_init(&h, 0, nullptr);
     push(&h, 1, 3);
     push(&h, 5, 4);
     ck_assert(config_history_within(&h, 0, 1));
@@ -349,5 +349,5 @@ TEST(configurations_between_two_indexes_are_found)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -210,7 +210,7 @@ TEST(A14_leader_steps_down_if_its_appends_are_blocked, .runs = 2)
     raft_term term = raft_current_term(cluster_at(c, 1)->raft);
 
     c->dropped[RAFT_APPEND_ENTRIES] = true;
-    ck_assert_int_eq(cluster_propose(c, 1, "large", NULL), RAFT_OK);
+    ck_assert_int_eq(cluster_propose(c, 1, "large", nullptr), RAFT_OK);
     for (raft_id id = 2; id <= 3; id++) {
         cluster_tick(c, 4 * ELECTION);
         ck_assert(leads(c, 1));
@@ -228,7 +228,7 @@ TEST(leader_stays_if_appends_get_through_after_broken_connections)
 {
     struct cluster *c = three_with_leader_1(ELECTION, 1);
 
-    ck_assert_int_eq(cluster_propose(c, 1, "large", NULL), RAFT_OK);
+    ck_assert_int_eq(cluster_propose(c, 1, "large", nullptr), RAFT_OK);
     raft_report_unreachable(cluster_at(c, 1)->raft, 2);
     raft_report_unreachable(cluster_at(c, 1)->raft, 3);
     for (unsigned i = 0; i < 5 * ELECTION; i++) {

@@ -353,7 +353,7 @@ static unsigned ticks_until_pre_vote(void)
     do {
         ck_assert_uint_lt(n++, 100);
         single_tick(&s, 1);
-    } while (single_sent(&s, RAFT_PRE_VOTE, 3) == NULL);
+    } while (single_sent(&s, RAFT_PRE_VOTE, 3) == nullptr);
     return n;
 }
 
@@ -617,7 +617,7 @@ static struct cluster *three_that_notice_stalls(void)
 static void expect_1_to_serve(struct cluster *c)
 {
     for (size_t i = 1; i <= 50; i++) {
-        ck_assert_int_eq(cluster_propose(c, 1, "x", NULL), RAFT_OK);
+        ck_assert_int_eq(cluster_propose(c, 1, "x", nullptr), RAFT_OK);
         ck_assert_int_eq(cluster_read(c, 2), RAFT_OK);
         cluster_tick(c, 1);
         ck_assert_uint_eq(cluster_at(c, 2)->reads_ok, i);
@@ -631,7 +631,7 @@ TEST(F8_stalled_leader_stays_until_a_quorum_of_disks_works,
     struct cluster *c = three_that_notice_stalls();
 
     cluster_hold_disk(c, 1, true);
-    ck_assert_int_eq(cluster_propose(c, 1, "x", NULL), RAFT_OK);
+    ck_assert_int_eq(cluster_propose(c, 1, "x", nullptr), RAFT_OK);
     cluster_settle(c);
     cluster_hold_disk(c, 2, true);
     cluster_hold_disk(c, 3, _i == 1);
@@ -676,7 +676,7 @@ TEST(F8_stalled_leader_hands_over_if_the_quorum_needs_a_snapshot,
     cluster_hold_disk(c, 1, true);
     c->transfers_held = true;
     cluster_heal(c);
-    ck_assert_int_eq(cluster_propose(c, 1, "y", NULL), RAFT_OK);
+    ck_assert_int_eq(cluster_propose(c, 1, "y", nullptr), RAFT_OK);
     cluster_tick(c, 20);
     ck_assert_uint_eq(cluster_leader(c), 2);
     cluster_free(c);
@@ -910,7 +910,7 @@ static void check_that_a_leader_exists(struct cluster *c, unsigned graph)
         cluster_tick(c, 1);
         for (raft_id id = 1; id <= c->n; id++) {
             if (raft_has_committed_in_term(cluster_at(c, id)->raft)) {
-                (void)cluster_propose(c, id, "x", NULL);
+                (void)cluster_propose(c, id, "x", nullptr);
             }
         }
     }
@@ -932,7 +932,7 @@ TEST(A13_leader_is_elected_if_a_member_can_win, .runs = 4, .no_fixture = true)
 
             cut_some_links(c, &g, 30);
             if (leader != 0) {
-                (void)cluster_propose(c, leader, "past", NULL);
+                (void)cluster_propose(c, leader, "past", nullptr);
             }
             cluster_tick(c, (unsigned)rng_below(&g, 40));
         }

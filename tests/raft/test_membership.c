@@ -85,9 +85,9 @@ TEST(C6_change_of_several_voters_is_joint,
 TEST(C6_new_voter_may_have_a_lower_id_than_the_one_that_it_replaces)
 {
     single_lead(&s);
-    ck_assert_int_eq(propose("1 3", NULL), RAFT_OK);
+    ck_assert_int_eq(propose("1 3", nullptr), RAFT_OK);
     commit("3");
-    ck_assert_int_eq(propose("1 2", NULL), RAFT_OK);
+    ck_assert_int_eq(propose("1 2", nullptr), RAFT_OK);
     ck_assert_str_eq(members(), "1 2+ 3-");
 }
 
@@ -131,12 +131,12 @@ TEST(C1_next_change_waits_until_the_last_is_applied)
 {
     struct raft_ready rd;
 
-    ck_assert_int_eq(propose("1 2 3", NULL), RAFT_NOT_LEADER);
+    ck_assert_int_eq(propose("1 2 3", nullptr), RAFT_NOT_LEADER);
     single_lead(&s);
-    ck_assert_int_eq(propose("1 2 3", NULL), RAFT_OK);
-    ck_assert_int_eq(propose("1 2", NULL), RAFT_CHANGE_PENDING);
+    ck_assert_int_eq(propose("1 2 3", nullptr), RAFT_OK);
+    ck_assert_int_eq(propose("1 2", nullptr), RAFT_CHANGE_PENDING);
     single_sync(&s);
-    ck_assert_int_eq(propose("1 2", NULL), RAFT_CHANGE_PENDING);
+    ck_assert_int_eq(propose("1 2", nullptr), RAFT_CHANGE_PENDING);
     (void)raft_step(
         s.raft, &(struct raft_message){.type = RAFT_APPEND_ENTRIES_RESPONSE,
                                        .from = 2,
@@ -144,11 +144,11 @@ TEST(C1_next_change_waits_until_the_last_is_applied)
                                        .term = raft_current_term(s.raft),
                                        .log_index = raft_last_index(s.raft)});
     ck_assert_uint_eq(raft_commit_index(s.raft), raft_last_index(s.raft));
-    ck_assert_int_eq(propose("1 2", NULL), RAFT_CHANGE_PENDING);
+    ck_assert_int_eq(propose("1 2", nullptr), RAFT_CHANGE_PENDING);
     ck_assert(raft_get_ready(s.raft, &rd)); /* hands it out */
     raft_advance(s.raft);
     s.server->applied = raft_last_applied(s.raft);
-    ck_assert_int_eq(propose("1 2", NULL), RAFT_OK);
+    ck_assert_int_eq(propose("1 2", nullptr), RAFT_OK);
 }
 
 /*
@@ -170,9 +170,9 @@ TEST(C1_first_change_waits_for_a_commit_of_the_current_term)
                 .type = RAFT_REQUEST_VOTE_RESPONSE, .from = 2, .term = 2});
     ck_assert_int_eq(raft_role(s.raft), RAFT_LEADER);
     single_sync(&s);
-    ck_assert_int_eq(propose("1 2 3", NULL), RAFT_BUSY);
+    ck_assert_int_eq(propose("1 2 3", nullptr), RAFT_BUSY);
     single_acknowledge(&s, 2, raft_last_index(s.raft));
-    ck_assert_int_eq(propose("1 2 3", NULL), RAFT_OK);
+    ck_assert_int_eq(propose("1 2 3", nullptr), RAFT_OK);
 }
 
 TEST(C6_joint_configuration_commits_by_both_majorities_and_is_left_once)
@@ -184,7 +184,7 @@ TEST(C6_joint_configuration_commits_by_both_majorities_and_is_left_once)
     commit("23");
     ck_assert_uint_eq(raft_commit_index(s.raft), joint - 1);
     ck_assert_str_eq(members(), "1 2- 3- 4+ 5+");
-    ck_assert_int_eq(propose("1 2 3", NULL), RAFT_CHANGE_PENDING);
+    ck_assert_int_eq(propose("1 2 3", nullptr), RAFT_CHANGE_PENDING);
     commit("4");
     ck_assert_uint_eq(raft_commit_index(s.raft), joint);
     ck_assert_uint_eq(raft_last_index(s.raft), joint + 1);
@@ -217,7 +217,7 @@ TEST(C6_joint_does_not_commit_by_the_new_majority_alone)
 TEST(C6_joint_leader_steps_down_without_either_majority)
 {
     single_lead(&s);
-    ck_assert_int_eq(propose("1 4 5", NULL), RAFT_OK);
+    ck_assert_int_eq(propose("1 4 5", nullptr), RAFT_OK);
     for (int i = 0; i < 12 && raft_role(s.raft) == RAFT_LEADER; i++) {
         single_tick(&s, 1);
         receive_heartbeat_response(2);
@@ -230,7 +230,7 @@ TEST(C6_joint_leader_steps_down_without_either_majority)
 TEST(C6_joint_read_index_needs_both_majorities)
 {
     single_lead(&s);
-    ck_assert_int_eq(propose("1 4 5", NULL), RAFT_OK);
+    ck_assert_int_eq(propose("1 4 5", nullptr), RAFT_OK);
     ck_assert_int_eq(cluster_read(s.cluster, 1), RAFT_OK);
     single_work(&s);
     for (raft_id id = 2; id <= 4; id++) {
@@ -257,13 +257,13 @@ TEST(C5_removed_leader_does_not_count_itself)
     ck_assert_uint_eq(raft_commit_index(s.raft), index);
     ck_assert(raft_is_removed(s.raft));
     ck_assert_int_eq(raft_propose(s.raft, "x", 1, &index), RAFT_BUSY);
-    ck_assert_int_eq(propose("1 2 3", NULL), RAFT_BUSY);
+    ck_assert_int_eq(propose("1 2 3", nullptr), RAFT_BUSY);
 }
 
 TEST(C5_removed_leader_steps_down_if_the_transfer_fails)
 {
     single_lead(&s);
-    ck_assert_int_eq(propose("2 3 4l", NULL), RAFT_OK);
+    ck_assert_int_eq(propose("2 3 4l", nullptr), RAFT_OK);
     commit("23");
     for (int i = 0; i < 10; i++) {
         ck_assert_int_eq(raft_role(s.raft), RAFT_LEADER);
@@ -283,17 +283,17 @@ TEST(C5_removed_leader_steps_down_if_the_transfer_fails)
 TEST(C5_removed_leader_starts_no_other_change)
 {
     single_lead(&s);
-    ck_assert_int_eq(propose("2 3", NULL), RAFT_OK);
+    ck_assert_int_eq(propose("2 3", nullptr), RAFT_OK);
     ck_assert_int_eq(raft_transfer(s.raft, 2), RAFT_OK);
     commit("23");
-    ck_assert_int_eq(propose("1 2 3", NULL), RAFT_BUSY);
+    ck_assert_int_eq(propose("1 2 3", nullptr), RAFT_BUSY);
     single_tick(&s, 5);
     receive_heartbeat_response(2);
     receive_heartbeat_response(3);
     single_tick(&s, 4);
     raft_tick(s.raft);
     ck_assert(!raft_is_transferring(s.raft));
-    ck_assert_int_eq(propose("1 2 3", NULL), RAFT_BUSY);
+    ck_assert_int_eq(propose("1 2 3", nullptr), RAFT_BUSY);
     single_work(&s);
     ck_assert(raft_is_transferring(s.raft));
 }
@@ -301,7 +301,7 @@ TEST(C5_removed_leader_starts_no_other_change)
 TEST(C5_leadership_is_transferred_to_the_most_up_to_date_voter)
 {
     single_lead(&s);
-    ck_assert_int_eq(propose("2 3 4l", NULL), RAFT_OK);
+    ck_assert_int_eq(propose("2 3 4l", nullptr), RAFT_OK);
     ck_assert_int_eq(raft_propose(s.raft, "x", 1, &(raft_index){}), RAFT_OK);
     single_sync(&s);
     single_acknowledge(&s, 4, raft_last_index(s.raft)); /* learns only */
@@ -338,7 +338,7 @@ TEST(C8_learner_that_never_started_is_not_promoted)
     struct raft_progress p;
 
     single_lead(&s);
-    ck_assert_int_eq(propose("1 2 3 4l 5l", NULL), RAFT_OK);
+    ck_assert_int_eq(propose("1 2 3 4l 5l", nullptr), RAFT_OK);
     commit("23");
     ck_assert(!raft_may_promote(s.raft, 5));
     ck_assert(raft_progress_at(s.raft, 4, &p));
@@ -351,18 +351,18 @@ TEST(A10_no_change_while_leadership_is_transferred)
 {
     single_lead(&s);
     ck_assert_int_eq(raft_transfer(s.raft, 2), RAFT_OK);
-    ck_assert_int_eq(propose("1 2l 3", NULL), RAFT_BUSY);
+    ck_assert_int_eq(propose("1 2l 3", nullptr), RAFT_BUSY);
     for (int i = 0; i < 10; i++) {
         single_tick(&s, 1);
         receive_heartbeat_response(2);
     }
-    ck_assert_int_eq(propose("1 2l 3 4l", NULL), RAFT_OK);
+    ck_assert_int_eq(propose("1 2l 3 4l", nullptr), RAFT_OK);
 }
 
 TEST(A10_leadership_is_not_transferred_to_a_member_being_removed)
 {
     single_lead(&s);
-    ck_assert_int_eq(propose("1 4 5", NULL), RAFT_OK);
+    ck_assert_int_eq(propose("1 4 5", nullptr), RAFT_OK);
     ck_assert_int_eq(raft_transfer(s.raft, 2), RAFT_BAD_MEMBER);
     ck_assert_int_eq(raft_transfer(s.raft, 4), RAFT_OK);
 }
@@ -370,7 +370,7 @@ TEST(A10_leadership_is_not_transferred_to_a_member_being_removed)
 TEST(C11_only_members_and_just_removed_members_are_contacted)
 {
     single_lead(&s);
-    ck_assert_int_eq(propose("1 2 4l", NULL), RAFT_OK);
+    ck_assert_int_eq(propose("1 2 4l", nullptr), RAFT_OK);
     single_tick(&s, 1);
     ck_assert_ptr_nonnull(single_sent(&s, RAFT_HEARTBEAT, 3));
     commit("23");
@@ -395,7 +395,7 @@ TEST(C11_deposed_leader_forgets_the_members_that_it_has_removed)
         .type = RAFT_APPEND_ENTRIES_RESPONSE, .from = 3, .term = 3};
 
     single_lead(&s);
-    ck_assert_int_eq(propose("1 2 4l", NULL), RAFT_OK);
+    ck_assert_int_eq(propose("1 2 4l", nullptr), RAFT_OK);
     (void)single_append(&s, 2, 3, 1, 1, "", 1);
     ck_assert_int_eq(single_step(&s, m), RAFT_BAD_MESSAGE);
 }
@@ -418,9 +418,9 @@ TEST(member_that_is_added_again_is_replicated_to)
     struct raft_progress p;
 
     single_lead(&s);
-    ck_assert_int_eq(propose("1 2 4l", NULL), RAFT_OK);
+    ck_assert_int_eq(propose("1 2 4l", nullptr), RAFT_OK);
     commit("23");
-    ck_assert_int_eq(propose("1 2 3 4l", NULL), RAFT_OK);
+    ck_assert_int_eq(propose("1 2 3 4l", nullptr), RAFT_OK);
     commit("23");
     ck_assert(raft_progress_at(s.raft, 2, &p));
     ck_assert_uint_eq(p.id, 3);
@@ -548,7 +548,7 @@ TEST(new_member_is_not_removed)
     struct cluster *c = cluster_new(&o);
 
     cluster_elect(c, 1);
-    ck_assert_int_eq(cluster_members(c, 1, "1 2 3 4l", NULL), RAFT_OK);
+    ck_assert_int_eq(cluster_members(c, 1, "1 2 3 4l", nullptr), RAFT_OK);
     cluster_at(c, 1)->config.append_bytes_max = 1;
     cluster_tick(c, 3);
     ck_assert_uint_eq(cluster_at(c, 4)->applied, 3);

@@ -136,7 +136,7 @@ TEST(truncated_message_is_rejected)
 {
     struct raft_message m;
 
-    ck_assert(!raft_message_decode(&m, NULL, 0));
+    ck_assert(!raft_message_decode(&m, nullptr, 0));
     for (size_t size = 1; size < sizeof(bytes); size++) {
         /* With a copy, a sanitizer sees a read beyond the end. */
         uint8_t *start = memcpy(malloc(size), bytes, size);
@@ -186,5 +186,5 @@ TEST(message_has_at_most_16384_entries, .runs = 2)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -49,7 +49,7 @@ static void step_machine(struct machine *m, struct server *s)
     }
     if (w.now_ms % TICK_MS == m->tick_phase_ms) {
         cluster_clock(w.cluster, s->id);
-        (void)cluster_propose(w.cluster, s->id, "x", NULL); /* if it leads */
+        (void)cluster_propose(w.cluster, s->id, "x", nullptr); /* if it leads */
     }
     cluster_work(w.cluster, s);
     if (m->n_syncing == 0) {
@@ -260,5 +260,5 @@ TEST(A23_slow_vote_does_not_restart_the_election, .runs = 2)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

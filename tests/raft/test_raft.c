@@ -341,7 +341,7 @@ static void play(char *text, size_t size)
 
         cluster_tick(c, 1);
         if (leader != 0 && i % 3 == 0) {
-            (void)cluster_propose(c, leader, "x", NULL);
+            (void)cluster_propose(c, leader, "x", nullptr);
         }
         if (i % 40 == 39 && leader != 0) {
             cluster_crash(c, leader, 0);
@@ -384,7 +384,7 @@ TEST(every_status_has_a_text)
         ck_assert_str_ne(raft_status_text((enum raft_status)st),
                          raft_status_text((enum raft_status)99));
     }
-    raft_free(NULL);
+    raft_free(nullptr);
 }
 
 /* ---- random messages ----------------------------------------------------- */

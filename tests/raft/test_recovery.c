@@ -248,5 +248,5 @@ TEST(F4_append_that_overlaps_another_history_is_rejected, .first = 10,
 
 int main(void)
 {
-    return suite_run(NULL, teardown);
+    return suite_run(nullptr, teardown);
 }

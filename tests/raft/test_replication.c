@@ -263,7 +263,7 @@ TEST(B14_truncation_rolls_the_configuration_back)
 TEST(B16_duplicated_and_reordered_appends_give_the_same_log)
 {
     (void)single_append(&s, 2, 2, 3, 2, "22", 1); /* too early */
-    ck_assert(single_sent(&s, RAFT_APPEND_ENTRIES_RESPONSE, 2) == NULL);
+    ck_assert(single_sent(&s, RAFT_APPEND_ENTRIES_RESPONSE, 2) == nullptr);
     for (int i = 0; i < 3; i++) {
         (void)single_append(&s, 2, 2, 1, 1, "22", 1);
         (void)single_append(&s, 2, 2, 3, 2, "22", 1);
@@ -437,7 +437,7 @@ static const struct {
       .term = 1,
       .n_entries = 2,
       .entries = hole}},
-    {"entries that are not there", APPEND(.entries = NULL)},
+    {"entries that are not there", APPEND(.entries = nullptr)},
     {"prev term without index",
      {.type = RAFT_APPEND_ENTRIES,
       .from = 2,

@@ -25,13 +25,13 @@ int main(void)
     int status;
 
     snprintf(pattern, sizeof(pattern), "%s/tests/raft/data/*.txt",
-             top != NULL ? top : ".");
-    if (glob(one != NULL ? one : pattern, 0, NULL, &scripts) != 0) {
+             top != nullptr ? top : ".");
+    if (glob(one != nullptr ? one : pattern, 0, nullptr, &scripts) != 0) {
         fprintf(stderr, "no scripts: run from the top of the tree, or set "
                         "PAWL_TOP\n");
         return EXIT_FAILURE;
     }
-    status = suite_run(NULL, NULL);
+    status = suite_run(nullptr, nullptr);
     globfree(&scripts);
     return status;
 }

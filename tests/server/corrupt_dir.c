@@ -61,7 +61,7 @@ void corrupt_dir_sql_in(const char *name, const char *text)
     sqlite3 *db;
 
     ck_assert_int_eq(sqlite3_open(path, &db), SQLITE_OK);
-    ck_assert_msg(sqlite3_exec(db, text, NULL, NULL, NULL) == SQLITE_OK, "%s",
+    ck_assert_msg(sqlite3_exec(db, text, nullptr, nullptr, nullptr) == SQLITE_OK, "%s",
                   sqlite3_errmsg(db));
     if (strncmp(text, "PRAGMA", 6) != 0) {
         ck_assert_int_eq(sqlite3_changes(db), 1);
@@ -72,10 +72,10 @@ void corrupt_dir_sql_in(const char *name, const char *text)
 
 static int64_t number(sqlite3 *db, const char *sql)
 {
-    sqlite3_stmt *q = NULL;
+    sqlite3_stmt *q = nullptr;
     int64_t n;
 
-    ck_assert_int_eq(sqlite3_prepare_v2(db, sql, -1, &q, NULL), SQLITE_OK);
+    ck_assert_int_eq(sqlite3_prepare_v2(db, sql, -1, &q, nullptr), SQLITE_OK);
     ck_assert_int_eq(sqlite3_step(q), SQLITE_ROW);
     n = sqlite3_column_int64(q, 0);
     ck_assert_int_eq(sqlite3_finalize(q), SQLITE_OK);
@@ -147,11 +147,11 @@ static struct raft_entry bootstrap_entry(void)
     struct raft_server servers[3];
     struct raft_configuration c = {.servers = servers, .n_servers = 3};
 
-    if (data == NULL) {
+    if (data == nullptr) {
         for (size_t i = 0; i < 3; i++) {
             servers[i] = (struct raft_server){i + 1, RAFT_VOTER};
         }
-        c.extra = members_encode(corrupt_dir_members, 3, NULL, &c.extra_size);
+        c.extra = members_encode(corrupt_dir_members, 3, nullptr, &c.extra_size);
         data = raft_configuration_encode(&c, &size);
         free(c.extra);
     }
@@ -214,7 +214,7 @@ enum datadir_status corrupt_dir_start_with(struct datadir *d,
     enum datadir_status status;
 
     *d = (struct datadir){};
-    status = datadir_scan(d, suite_directory(), NULL);
+    status = datadir_scan(d, suite_directory(), nullptr);
     if (status == DATADIR_OK && !d->has_log && !d->has_state) {
         bootstrap(d, config);
     }

@@ -236,12 +236,12 @@ static int vfs_open(sqlite3_vfs *vfs, const char *name, sqlite3_file *f,
     int code = turn(FAULT_OPEN);
 
     (void)vfs;
-    file->base.pMethods = NULL;
+    file->base.pMethods = nullptr;
     if (code != SQLITE_OK) {
         return code;
     }
     file->real = calloc(1, (size_t)real_vfs->szOsFile);
-    if (file->real == NULL) {
+    if (file->real == nullptr) {
         abort();
     }
     code = real_vfs->xOpen(real_vfs, name, file->real, flags, out_flags);
@@ -258,13 +258,13 @@ void faulty_vfs_install(void)
     static sqlite3_vfs vfs;
 
     fault = (struct fault){.after = -1};
-    if (real_vfs == NULL) {
-        real_vfs = sqlite3_vfs_find(NULL);
+    if (real_vfs == nullptr) {
+        real_vfs = sqlite3_vfs_find(nullptr);
         vfs = *real_vfs;
         vfs.zName = FAULTY_VFS;
         vfs.szOsFile = sizeof(struct file);
         vfs.xOpen = vfs_open;
-        vfs.pNext = NULL;
+        vfs.pNext = nullptr;
         if (sqlite3_vfs_register(&vfs, 0) != SQLITE_OK) {
             abort();
         }

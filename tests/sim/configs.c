@@ -118,7 +118,7 @@ bool seen_config_votes(const struct seen_config *c, raft_id id)
 bool seen_config_is(const struct seen_config *c,
                     const struct raft_configuration *r)
 {
-    if (r->n_servers != (c == NULL ? 0 : c->n)) {
+    if (r->n_servers != (c == nullptr ? 0 : c->n)) {
         return false;
     }
     for (size_t i = 0; i < r->n_servers; i++) {
@@ -153,16 +153,16 @@ static const char *check_step(const struct seen_config *from,
         return seen_config_is_joint(to) || voters(to, NEW) != new ||
                        members(to) != (members(from) & ~leaving(from))
                    ? "C6: a joint configuration is not left for its target"
-                   : NULL;
+                   : nullptr;
     }
     if (seen_config_is_joint(to)) {
         return voters(to, OLD) != old
                    ? "C6: the old voters of a joint configuration are others"
-                   : NULL;
+                   : nullptr;
     }
     return count(voters(to, NEW) ^ new) > 1
                ? "C6: more than one voter changes, and no joint configuration"
-               : NULL;
+               : nullptr;
 }
 
 /* ---- the set of all configurations --------------------------------------- */
@@ -177,7 +177,7 @@ const struct seen_config *configs_at(const struct configs *c,
             return s;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static bool is_known(const struct configs *c, const struct seen_config *s)
@@ -211,15 +211,15 @@ const char *configs_record(struct configs *c, const struct history *h,
 {
     struct seen_config s = {.index = e->index, .entry = h->entries[e->index]};
     const struct seen_config *before = configs_at(c, h, e->index - 1);
-    const char *wrong = NULL;
+    const char *wrong = nullptr;
 
     if (is_known(c, &s)) {
-        return NULL;
+        return nullptr;
     }
     if (!read_servers(&s, e)) {
         return "a configuration that can not be read";
     }
-    if (before != NULL) {
+    if (before != nullptr) {
         wrong = check_step(before, &s);
     }
     insert(c, &s);

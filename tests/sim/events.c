@@ -52,7 +52,7 @@ void events_postpone(struct events *q, struct event e)
 
 const struct event *events_next(const struct events *q)
 {
-    return q->n == 0 ? NULL : &q->heap[0];
+    return q->n == 0 ? nullptr : &q->heap[0];
 }
 
 bool events_take(struct events *q, struct event *e)

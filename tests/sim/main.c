@@ -106,11 +106,11 @@ static void run_again(void)
 
     (void)snprintf(seed, sizeof seed, "0x%" PRIx64, current.options->seed);
     (void)sigemptyset(&none);
-    (void)sigprocmask(SIG_SETMASK, &none, NULL);
+    (void)sigprocmask(SIG_SETMASK, &none, nullptr);
     (void)fflush(stdout);
     (void)execl("/proc/self/exe", program, "--target",
                 target_names[current.target], "--seed", seed, "--runs", "1",
-                "--keep", (char *)NULL);
+                "--keep", (char *)nullptr);
     _exit(1);
 }
 
@@ -126,7 +126,7 @@ static void fail_first(void)
 static void on_crash(int signal_number)
 {
     (void)signal_number;
-    if (current.trace != NULL) {
+    if (current.trace != nullptr) {
         fail_first();
         if (current.trace->off) {
             run_again();
@@ -388,7 +388,7 @@ static bool end_run(bool ok, bool show)
     } else if (show) {
         (void)printf("trace=0x%016" PRIx64 "\n", current.trace->hash);
     }
-    current.trace = NULL;
+    current.trace = nullptr;
     return ok;
 }
 
@@ -435,7 +435,7 @@ static bool run_core(uint64_t seed, const struct series *series,
  */
 static bool is_wanted(const struct run_options *o, const char *only)
 {
-    if (only == NULL) {
+    if (only == nullptr) {
         return true;
     }
     if (strcmp(only, "volumes") == 0) {
@@ -605,7 +605,7 @@ static bool wait_for(pid_t *children, unsigned n, double begin)
         pid_t pid = waitpid(-1, &status, WNOHANG);
 
         if (pid <= 0) {
-            (void)nanosleep(&while_ago, NULL);
+            (void)nanosleep(&while_ago, nullptr);
             show_progress(n, begin, &shown);
             continue;
         }
@@ -654,7 +654,7 @@ static int run_all(const struct series *s)
     struct sums all;
     bool ok;
 
-    shared = mmap(NULL, size, PROT_READ | PROT_WRITE,
+    shared = mmap(nullptr, size, PROT_READ | PROT_WRITE,
                   MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     if (shared == MAP_FAILED) {
         perror("sim: mmap");
@@ -717,7 +717,7 @@ static double seconds_or_die(const char *text)
     double number = strtod(text, &end);
     const char *name = *end == '\0' ? names : strchr(names, *end);
 
-    if (end == text || name == NULL || (*end != '\0' && end[1] != '\0')) {
+    if (end == text || name == nullptr || (*end != '\0' && end[1] != '\0')) {
         (void)fprintf(stderr, "sim: not a time: %s\n", text);
         exit(2);
     }
@@ -736,28 +736,28 @@ static int usage(void)
 int main(int argc, char **argv)
 {
     static const struct option options[] = {
-        {"target", required_argument, NULL, 't'},
-        {"seed", required_argument, NULL, 's'},
-        {"runs", required_argument, NULL, 'r'},
-        {"time", required_argument, NULL, 'd'},
-        {"jobs", required_argument, NULL, 'j'},
-        {"trace", no_argument, NULL, 'v'},
-        {"keep", no_argument, NULL, 'k'},
-        {"only", required_argument, NULL, 'o'},
-        {NULL, 0, NULL, 0}};
+        {"target", required_argument, nullptr, 't'},
+        {"seed", required_argument, nullptr, 's'},
+        {"runs", required_argument, nullptr, 'r'},
+        {"time", required_argument, nullptr, 'd'},
+        {"jobs", required_argument, nullptr, 'j'},
+        {"trace", no_argument, nullptr, 'v'},
+        {"keep", no_argument, nullptr, 'k'},
+        {"only", required_argument, nullptr, 'o'},
+        {nullptr, 0, nullptr, 0}};
     struct series s = {
         .target = ALL,
         /*
          * Seeds count up from here, so two invocations get ranges that are far
          * apart.
          */
-        .seed = (uint64_t)time(NULL) << 32 ^ (uint64_t)getpid() << 20,
+        .seed = (uint64_t)time(nullptr) << 32 ^ (uint64_t)getpid() << 20,
         .jobs = 1,
     };
     int c;
 
     program = argv[0];
-    while ((c = getopt_long(argc, argv, "", options, NULL)) != -1) {
+    while ((c = getopt_long(argc, argv, "", options, nullptr)) != -1) {
         switch (c) {
         case 't':
             s.target = target_or_die(optarg);

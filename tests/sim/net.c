@@ -20,7 +20,7 @@ struct raft_message *message_copy(const struct raft_message *m)
     *copy = *m;
     entries = (struct raft_entry *)(copy + 1);
     data = (uint8_t *)(entries + m->n_entries);
-    copy->entries = m->n_entries == 0 ? NULL : entries;
+    copy->entries = m->n_entries == 0 ? nullptr : entries;
     for (size_t i = 0; i < m->n_entries; i++) {
         entries[i] = m->entries[i];
         if (entries[i].size > 0) {

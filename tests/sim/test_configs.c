@@ -111,8 +111,8 @@ TEST(configuration_steps_are_judged_correctly,
     history_init(&h);
     ck_assert_ptr_null(record(&c, &h, s->from));
     wrong = record(&c, &h, s->to);
-    ck_assert_msg((wrong == NULL) == s->is_good, "%s: %s", s->why,
-                  wrong == NULL ? "taken" : wrong);
+    ck_assert_msg((wrong == nullptr) == s->is_good, "%s: %s", s->why,
+                  wrong == nullptr ? "taken" : wrong);
     history_release(&h);
     configs_release(&c);
 }
@@ -396,5 +396,5 @@ TEST(stale_read_is_detected)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -464,5 +464,5 @@ TEST(sample_with_an_operator_has_every_kind_of_incident, .tags = "slow")
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

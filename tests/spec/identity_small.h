@@ -292,7 +292,7 @@ static const char *violation(const STATE *s)
             return "no member stops without a reason";
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* No guard reads stopped_by, only a server that can get a request uses the

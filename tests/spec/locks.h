@@ -136,7 +136,7 @@ static inline const struct queued_key *find_key(const struct key_list *list,
             return &list->at[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static inline void remove_key(struct key_list *list, const struct queued_key *k)
@@ -271,7 +271,7 @@ static inline bool enqueue(struct locks_spec *s, num lock, num lease, num mode)
     num token = d->revision;
 
     REQUIRE(is_usable(d, lease));                      /* I7 */
-    REQUIRE(find_key(&d->queue, lock, lease) == NULL); /* I11 */
+    REQUIRE(find_key(&d->queue, lock, lease) == nullptr); /* I11 */
     REQUIRE(token > d->last_token[lock]); /* I9: one key for a revision */
     d->queue.at[d->queue.n++] = (struct queued_key){lock, lease, mode, token};
     d->last_token[lock] = token;
@@ -287,9 +287,9 @@ static inline bool grant_lock(struct locks_spec *s, num lock, num lease)
     const struct queued_key *k = find_key(&s->data.queue, lock, lease);
 
     REQUIRE(!s->is_recovering);
-    REQUIRE(k != NULL && holds(&s->data.queue, k));
+    REQUIRE(k != nullptr && holds(&s->data.queue, k));
     REQUIRE(is_usable(&s->data, lease)); /* I7 */
-    if (find_key(&s->assumed_held, lock, lease) == NULL) {
+    if (find_key(&s->assumed_held, lock, lease) == nullptr) {
         s->assumed_held.at[s->assumed_held.n++] = *k;
     }
     return true;
@@ -307,7 +307,7 @@ static inline bool accept_key(struct locks_spec *s, num lock,
 {
     const struct queued_key *k = find_key(&s->data.queue, lock, w->lease);
 
-    REQUIRE(k != NULL && is_usable(&s->data, w->lease));
+    REQUIRE(k != nullptr && is_usable(&s->data, w->lease));
     REQUIRE(w->token != 0 || !w->is_id_reused); /* W1 */
     REQUIRE(w->token == 0 || w->token == k->token);
     w->token = k->token;
@@ -322,7 +322,7 @@ static inline bool give_up(struct locks_spec *s, num lock, num lease, num token)
 {
     const struct queued_key *k = find_key(&s->assumed_held, lock, lease);
 
-    if (k != NULL && k->token == token) {
+    if (k != nullptr && k->token == token) {
         remove_key(&s->assumed_held, k);
     }
     return true;
@@ -334,7 +334,7 @@ static inline bool release(struct locks_spec *s, num lock, num lease, num token)
 {
     const struct queued_key *k = find_key(&s->data.queue, lock, lease);
 
-    REQUIRE(k != NULL && k->token == token); /* I12 */
+    REQUIRE(k != nullptr && k->token == token); /* I12 */
     remove_key(&s->data.queue, k);
     return give_up(s, lock, lease, token);
 }
@@ -356,7 +356,7 @@ static inline bool accept_token(struct locks_spec *s, num lock, num lease,
     const struct queued_key *k = find_key(&s->data.queue, lock, lease);
     struct lock_history *highest = &s->highest[lock];
 
-    REQUIRE(k != NULL && k->token == token); /* I8 */
+    REQUIRE(k != nullptr && k->token == token); /* I8 */
     REQUIRE(holds(&s->data.queue, k));       /* I8 */
     REQUIRE(is_usable(&s->data, lease));     /* I8, after a recovery */
     REQUIRE(!is_write || k->mode != SHARED);
@@ -386,7 +386,7 @@ static inline struct lease *session_of(struct data *d, const struct request *r)
 
     return is_usable(d, r->lease) && d->leases[i].grant == r->grant
                ? &d->leases[i]
-               : NULL;
+               : nullptr;
 }
 
 /* An attempt of a request is executed. Its effects are other actions. */
@@ -394,7 +394,7 @@ static inline bool execute(struct locks_spec *s, struct request *r, num outcome)
 {
     struct lease *session = session_of(&s->data, r);
 
-    REQUIRE(session != NULL);
+    REQUIRE(session != nullptr);
     REQUIRE(r->sequence >= session->next_sequence); /* J1 */
     session->next_sequence = r->sequence + 1;
     session->outcome = outcome;
@@ -412,7 +412,7 @@ static inline bool replay(struct locks_spec *s, const struct request *r,
 {
     const struct lease *session = session_of(&s->data, r);
 
-    REQUIRE(session != NULL);
+    REQUIRE(session != nullptr);
     REQUIRE(r->sequence + 1 == session->next_sequence); /* J1 */
     REQUIRE(outcome == session->outcome);
 
@@ -438,7 +438,7 @@ static inline bool go_back(struct locks_spec *s, const struct data *older)
         const struct queued_key *kept =
             find_key(&older->queue, held->lock, held->lease);
 
-        if (kept == NULL || kept->token != held->token) {
+        if (kept == nullptr || kept->token != held->token) {
             remove_key(&s->assumed_held, held);
         }
     }

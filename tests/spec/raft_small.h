@@ -150,7 +150,7 @@ static const char *violation(const STATE *s)
     if (!has_recoverable_states(&s->raft)) {
         return "recoverable state";
     }
-    return has_leader_completeness(&s->raft) ? NULL : "leader completeness";
+    return has_leader_completeness(&s->raft) ? nullptr : "leader completeness";
 }
 
 /* ---- reduction of equivalent states -------------------------------------- */

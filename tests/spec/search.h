@@ -90,10 +90,10 @@ static void search_enter(const STATE *state)
     if (search_depth == DEPTH_MAX) {
         search_give_up("a path has more than DEPTH_MAX actions");
     }
-    if (search_path[search_depth] == NULL) {
+    if (search_path[search_depth] == nullptr) {
         search_path[search_depth] = malloc(sizeof(struct search_node));
     }
-    if (search_path[search_depth] == NULL) {
+    if (search_path[search_depth] == nullptr) {
         search_give_up("out of memory");
     }
     search_path[search_depth]->state = state;
@@ -158,11 +158,11 @@ int search_is_safe(void)
     const STATE *s = search_path[search_depth]->state;
     const char *property = violation(s);
 
-    if (property == NULL && !is_goal(s)) {
+    if (property == nullptr && !is_goal(s)) {
         return true;
     }
     search_print_path();
-    if (property != NULL) {
+    if (property != nullptr) {
         printf("result: violates %s\n", property);
     } else {
         printf("result: reached\n");

@@ -120,12 +120,12 @@ static void on_message(struct rpc_call *rpc, const ProtobufCMessage *m)
 
     ASSERT(a->rpc == rpc);
     /* A request that is pinned to one endpoint may be served by any cluster. */
-    if (r->endpoint == NULL && !pawl_record_header(a->p, header_of(m))) {
+    if (r->endpoint == nullptr && !pawl_record_header(a->p, header_of(m))) {
         reject_other_cluster(a);
         return;
     }
     record_response(a);
-    if (r->session != NULL &&
+    if (r->session != nullptr &&
         rpc_call_metadata(rpc, "pawl-session", &session)) {
         a->p->shared->is_pawl = true;
         r->session->size = 0;
@@ -136,10 +136,10 @@ static void on_message(struct rpc_call *rpc, const ProtobufCMessage *m)
         set_timer(a, on_idle_timeout,
                   clock_ms() + pawl_scaled_ms(a->p, IDLE_TIMEOUT_MS));
     }
-    if (r->take != NULL && !r->take(r->context, m)) {
+    if (r->take != nullptr && !r->take(r->context, m)) {
         a->is_cancelled = true;
         rpc_call_cancel(rpc);
-    } else if (r->convert != NULL && a->result == NULL) {
+    } else if (r->convert != nullptr && a->result == nullptr) {
         a->result = r->convert(m);
     }
 }
@@ -150,7 +150,7 @@ static void on_close(struct rpc_call *rpc, enum grpc_code code,
     struct attempt *a = rpc_call_context(rpc);
     bool is_error_of_server;
 
-    a->text = mem_strdup(text != NULL ? text : "");
+    a->text = mem_strdup(text != nullptr ? text : "");
     a->outcome = (struct outcome){
         .code = code,
         .text = a->text,
@@ -159,7 +159,7 @@ static void on_close(struct rpc_call *rpc, enum grpc_code code,
         .error = rpc_call_status(rpc),
         .retry = rpc_call_retry(rpc),
     };
-    a->rpc = NULL;
+    a->rpc = nullptr;
     ASSERT(a->connection->n_attempts > 0);
     a->connection->n_attempts--;
     a->has_failed_over = a->p->liveness[a->endpoint].is_failing_over;
@@ -178,7 +178,7 @@ void attempt_start(struct attempt *a)
     static const struct rpc_call_events events = {on_message, on_close};
     const struct request *r = a->request;
 
-    ASSERT(a->rpc == NULL);
+    ASSERT(a->rpc == nullptr);
     pawl_prune(a->p);
     a->start_ms = clock_ms();
     a->connection = pawl_connection(a->p, a->endpoint, r->is_bulk);
@@ -213,7 +213,7 @@ void attempt_delay(struct attempt *a, uint64_t ms)
 
 void attempt_stop(struct attempt *a)
 {
-    if (a->rpc != NULL) {
+    if (a->rpc != nullptr) {
         a->is_cancelled = true;
         rpc_call_cancel(a->rpc);
     }

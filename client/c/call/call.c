@@ -120,7 +120,7 @@ static enum step next_step(struct call *c, union step_message *m,
             snprintf(c->sequence, sizeof(c->sequence), "%" PRIu64,
                      session_next_sequence(c->p));
         }
-        r->path = r->sequenced_path != NULL ? r->sequenced_path : r->path;
+        r->path = r->sequenced_path != nullptr ? r->sequenced_path : r->path;
         r->retry = RETRY_IDEMPOTENT;
     }
     return STEP_REQUEST;
@@ -169,7 +169,7 @@ static void set_timeouts(const struct call *c, enum step step,
                          struct attempt *a)
 {
     const struct request *r = a->request;
-    bool is_pinned = r->endpoint != NULL;
+    bool is_pinned = r->endpoint != nullptr;
     bool is_last_attempt = c->n_requests + 1 == r->attempts_max;
     uint64_t ms = remaining_ms(c);
 
@@ -207,7 +207,7 @@ static void set_timeouts(const struct call *c, enum step step,
  */
 static void check_success(enum step step, struct attempt *a)
 {
-    bool needs_response = a->request->convert != NULL || step != STEP_REQUEST;
+    bool needs_response = a->request->convert != nullptr || step != STEP_REQUEST;
 
     if (a->outcome.code != GRPC_OK) {
         return;
@@ -379,7 +379,7 @@ static bool endpoint_may_be_unresponsive(const struct attempt *a)
  * call must end instead. */
 static bool back_off(struct call *c, enum step step, bool wait)
 {
-    bool is_pinned = step == STEP_REQUEST && c->request->endpoint != NULL;
+    bool is_pinned = step == STEP_REQUEST && c->request->endpoint != nullptr;
     size_t n = is_pinned ? 1 : c->p->endpoints.n;
     uint64_t remaining = remaining_ms(c);
 
@@ -412,7 +412,7 @@ static bool replace_session(struct call *c, const struct retry_decision *d)
 {
     struct session *s = &c->p->session;
 
-    if (c->request->sequenced_path != NULL &&
+    if (c->request->sequenced_path != nullptr &&
         (d->status == PAWL_UNSUPPORTED || d->cause == CAUSE_NO_METADATA)) {
         /* The endpoint is an etcd server, or a proxy that drops metadata. */
         s->is_unsupported = true;
@@ -480,7 +480,7 @@ static bool is_limited(const struct request *r)
 static bool must_wait(const struct call *c)
 {
     const struct pawl *p = c->p;
-    bool is_login_running = p->token == NULL && p->n_logging_in > 0;
+    bool is_login_running = p->token == nullptr && p->n_logging_in > 0;
     bool is_renewal = c->request->renewal_ms > 0;
     bool lacks_capacity =
         is_limited(c->request) && p->n_throttled >= THROTTLED_MAX;
@@ -516,7 +516,7 @@ static void wake_parked(struct pawl *p)
 {
     struct call *c = TAILQ_FIRST(&p->parked);
 
-    if (c != NULL && !must_wait(c)) {
+    if (c != nullptr && !must_wait(c)) {
         attempt_delay(&c->attempt, 0);
     }
 }
@@ -551,7 +551,7 @@ static void end(struct call *c)
     c->has_ended = true;
     failures_release(&c->failures);
     finalize_reply(c->p, c->request, &c->reply);
-    if (c->on_reply != NULL) {
+    if (c->on_reply != nullptr) {
         c->on_reply(c->request->context, &c->reply);
         pawl_free(c->reply.result);
         free(c);
@@ -583,7 +583,7 @@ static void on_attempt_end(struct attempt *a)
     count_attempt_end(c);
     wake_parked(c->p);
     record(c, c->step, a, &d);
-    result_give(a->result, d.status == PAWL_OK ? &c->reply.result : NULL);
+    result_give(a->result, d.status == PAWL_OK ? &c->reply.result : nullptr);
     again = !a->is_cancelled && should_continue(c, c->step, &d);
     free(a->text);
     if (a->is_cancelled || (again && c->is_cancelled)) {
@@ -617,11 +617,11 @@ static void start_attempt(struct call *c)
         c->endpoint = first_endpoint(c->p);
     }
     *a = (struct attempt){.p = c->p, .request = r, .on_end = on_attempt_end};
-    a->endpoint = r->endpoint != NULL ? *r->endpoint : c->endpoint;
-    if (r->endpoint == NULL) {
+    a->endpoint = r->endpoint != nullptr ? *r->endpoint : c->endpoint;
+    if (r->endpoint == nullptr) {
         c->p->current = c->endpoint;
     }
-    if (r->prepare != NULL) {
+    if (r->prepare != nullptr) {
         r->prepare(r->context);
     }
     set_metadata(c, c->step, a);
@@ -638,7 +638,7 @@ static void on_backoff_end(struct attempt *a)
         c->is_parked = false;
         TAILQ_REMOVE(&p->parked, c, link);
     }
-    if (c->request->endpoint == NULL && !p->endpoints_agree) {
+    if (c->request->endpoint == nullptr && !p->endpoints_agree) {
         /* pawl_compare_endpoints() has set the message */
         c->reply.status = PAWL_CLUSTER_ID_MISMATCH;
         end(c);
@@ -696,7 +696,7 @@ void call_interrupt(struct call *c)
 
 void call_send_more(struct call *c, const ProtobufCMessage *m)
 {
-    if (c->step == STEP_REQUEST && c->attempt.rpc != NULL &&
+    if (c->step == STEP_REQUEST && c->attempt.rpc != nullptr &&
         c->attempt.has_response) {
         rpc_call_send(c->attempt.rpc, m);
     }
@@ -708,13 +708,13 @@ struct reply call_run(struct pawl *p, const struct request *r)
         .p = p, .request = r, .needs_session = r->sequence == SEQUENCE_OPEN};
 
     p->cause = CAUSE_NONE;
-    if (r->endpoint != NULL && *r->endpoint >= p->endpoints.n) {
+    if (r->endpoint != nullptr && *r->endpoint >= p->endpoints.n) {
         return (struct reply){
             .status =
                 pawl_fail(p, PAWL_INVALID, "endpoint index %zu is out of range",
                           *r->endpoint)};
     }
-    if (r->endpoint == NULL && !p->endpoints_agree &&
+    if (r->endpoint == nullptr && !p->endpoints_agree &&
         pawl_compare_endpoints(p) != PAWL_OK) {
         return (struct reply){.status = PAWL_CLUSTER_ID_MISMATCH};
     }

@@ -73,7 +73,7 @@ bool cause_is_transient(enum status error)
 enum status cause_parse_etcd_text(const char *text)
 {
     /* pawl's own errors are recognised only by their names. */
-    if (text == NULL || text_begins_with(text, "pawl: ")) {
+    if (text == nullptr || text_begins_with(text, "pawl: ")) {
         return ST_OK;
     }
     for (enum status st = ST_OK + 1; st < STATUS_COUNT; st++) {
@@ -91,7 +91,7 @@ enum cause cause_of_cancel_reason(const char *reason)
     /* etcd may put "rpc error: code = ... desc = " before the error. */
     const char *start = strstr(reason, " desc = ");
 
-    reason = start != NULL ? start + strlen(" desc = ") : reason;
+    reason = start != nullptr ? start + strlen(" desc = ") : reason;
     return cause_find(cause_parse_etcd_text(reason)).cause;
 }
 
@@ -121,11 +121,11 @@ unsigned symptoms_of(enum status error, const char *text)
 {
     unsigned set = symptoms[error];
 
-    if (error != ST_OK || text == NULL) {
+    if (error != ST_OK || text == nullptr) {
         return set;
     }
     for (unsigned s = 0; s < N_SYMPTOMS; s++) {
-        if (phrases[s] != NULL && strstr(text, phrases[s]) != NULL) {
+        if (phrases[s] != nullptr && strstr(text, phrases[s]) != nullptr) {
             set |= 1U << s;
         }
     }

@@ -28,7 +28,7 @@ static bool fail(char *error, const char *what, const char *item)
 static bool port_is_valid(const char *s)
 {
     size_t size = strspn(s, "0123456789");
-    long port = strtol(s, NULL, 10);
+    long port = strtol(s, nullptr, 10);
 
     return size <= 5 && s[size] == '\0' && port >= 1 && port <= 65535;
 }
@@ -45,7 +45,7 @@ static size_t host_size(const char *s)
     }
     for (size_t i = 0; i < size; i++) {
         if (!isalnum((unsigned char)s[i]) &&
-            strchr(bracketed ? ".-_[]:%" : ".-_", s[i]) == NULL) {
+            strchr(bracketed ? ".-_[]:%" : ".-_", s[i]) == nullptr) {
             return 0;
         }
     }
@@ -60,7 +60,7 @@ static bool parse_address(const char *s, bool tls, char **out, char *error)
     if (rest == s) {
         return fail(error, "expected host:port", s);
     }
-    if (rest[0] != '\0' && strchr(rest + 1, ':') != NULL) {
+    if (rest[0] != '\0' && strchr(rest + 1, ':') != nullptr) {
         return fail(error,
                     "an IPv6 address must be in brackets, as in [::1]:2379", s);
     }
@@ -74,19 +74,19 @@ static bool parse_address(const char *s, bool tls, char **out, char *error)
 
 static bool parse_item(char *s, bool tls, char **out, char *error)
 {
-    if (url_socket_path(s) != NULL) {
+    if (url_socket_path(s) != nullptr) {
         *out = url_client_address(s);
-        return *out != NULL ||
+        return *out != nullptr ||
                fail(error, "a Unix socket requires " URL_PATH_RULE, s);
     }
-    if (strpbrk(s, " \t\r\n") != NULL) {
+    if (strpbrk(s, " \t\r\n") != nullptr) {
         return fail(error, "separate endpoints with commas, not spaces", s);
     }
     if (text_begins_with(s, HTTPS) || text_begins_with(s, "http://")) {
         tls = text_begins_with(s, HTTPS);
         s += strlen(tls ? HTTPS : "http://");
     }
-    if (strstr(s, "://") != NULL) {
+    if (strstr(s, "://") != nullptr) {
         return fail(
             error, "only http://, https://, unix:// and unixs:// are supported",
             s);
@@ -104,7 +104,7 @@ bool endpoints_parse(const char *list, bool tls, struct endpoints *out,
     bool ok = true;
 
     *out = (struct endpoints){mem_alloc(ENDPOINTS_MAX, sizeof(char *)), 0};
-    while (ok && (item = strsep(&rest, ",")) != NULL) {
+    while (ok && (item = strsep(&rest, ",")) != nullptr) {
         item += strspn(item, " \t");
         for (size_t n = strlen(item);
              n > 0 && isspace((unsigned char)item[n - 1]); n--) {
@@ -115,7 +115,7 @@ bool endpoints_parse(const char *list, bool tls, struct endpoints *out,
                  : fail(error, "too many endpoints", item);
         out->n += ok;
     }
-    if (!ok && strchr(list, '@') != NULL) {
+    if (!ok && strchr(list, '@') != nullptr) {
         /* A comma may have split the password, so no item can be quoted. */
         snprintf(error, PAWL_ERROR_BYTES,
                  "invalid endpoint: expected host:port, without a user or a "

@@ -44,7 +44,7 @@ void failures_add(struct failures *f, size_t endpoint, const struct outcome *o)
     if (!one->timed_out) { /* a timeout does not hide an earlier error */
         one->error = outcome_error(o);
         free(one->text);
-        one->text = mem_strdup(o->text != NULL && o->text[0] != '\0'
+        one->text = mem_strdup(o->text != nullptr && o->text[0] != '\0'
                                    ? o->text
                                    : grpc_code_name((int)o->code));
     }
@@ -59,15 +59,15 @@ char *failures_text(const struct failures *f, const struct endpoints *e)
             size_t endpoint = (f->last + f->n - i) % f->n; /* latest first */
             const struct failure *one = &f->list[endpoint];
 
-            if ((one->timed_out || one->text != NULL) &&
+            if ((one->timed_out || one->text != nullptr) &&
                 (int)rank_of(one) == rank) {
                 text_printf(
                     &text, "%s%s: %s%s%s", text.size > 0 ? "; " : "",
                     e->addresses[endpoint],
                     one->timed_out ? "timed out waiting for a response" : "",
-                    one->timed_out && one->text != NULL ? ", previous attempt: "
+                    one->timed_out && one->text != nullptr ? ", previous attempt: "
                                                         : "",
-                    one->text != NULL ? one->text : "");
+                    one->text != nullptr ? one->text : "");
             }
         }
     }

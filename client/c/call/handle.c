@@ -28,7 +28,7 @@
 enum pawl_status pawl_fail(struct pawl *p, enum pawl_status status,
                            const char *format, ...)
 {
-    char *text = NULL;
+    char *text = nullptr;
     va_list ap;
 
     va_start(ap, format);
@@ -116,20 +116,20 @@ struct rpc_channel *pawl_channel(struct pawl *p, size_t endpoint, bool is_bulk)
     const char *url = p->endpoints.addresses[endpoint];
     struct rpc_channel_config config = {
         .address = endpoint_address(url),
-        .tls = url_uses_tls(url) ? p->shared->tls : NULL,
+        .tls = url_uses_tls(url) ? p->shared->tls : nullptr,
         .connect_timeout_ms = p->connect_timeout_ms,
         .on_state = liveness_on_state,
         .context = &p->liveness[endpoint],
     };
 
-    if (c->channel == NULL) {
+    if (c->channel == nullptr) {
         rpc_limits_defaults(&config.limits);
         config.limits.message_bytes_max = MESSAGE_BYTES_MAX;
         config.limits.has_large_window = true;
         config.limits.ping_interval_ms = PING_INTERVAL_MS;
         config.limits.ping_spacing_ms = PING_SPACING_MS;
         config.limits.ping_timeout_ms = pawl_scaled_ms(p, PING_TIMEOUT_MS);
-        ASSERT(!url_uses_tls(url) || p->shared->tls != NULL);
+        ASSERT(!url_uses_tls(url) || p->shared->tls != nullptr);
         c->channel = rpc_channel_new(p->loop, &config);
     }
     return c->channel;
@@ -153,7 +153,7 @@ void pawl_prune(struct pawl *p)
 
         liveness_cancel_unneeded_health_check(s);
         prune(pawl_connection(p, i, false),
-              i == p->current || s->health_check != NULL);
+              i == p->current || s->health_check != nullptr);
         prune(pawl_connection(p, i, true), i == p->current);
     }
 }
@@ -169,12 +169,12 @@ void pawl_run_events(struct pawl *p, const bool *done, const int *cancel_fd)
 {
     bool is_cancelled = false;
     struct event *cancel =
-        event_new(p->base, cancel_fd != NULL ? *cancel_fd : -1, EV_READ,
+        event_new(p->base, cancel_fd != nullptr ? *cancel_fd : -1, EV_READ,
                   set_flag, &is_cancelled);
 
-    ASSERT(cancel != NULL);
-    if (cancel_fd != NULL) {
-        event_add(cancel, NULL);
+    ASSERT(cancel != nullptr);
+    if (cancel_fd != nullptr) {
+        event_add(cancel, nullptr);
     }
     rpc_loop_flush(p->loop);
     while (!*done && !is_cancelled) {
@@ -197,7 +197,7 @@ bool pawl_start_thread(pthread_t *thread, void *(*run)(void *), void *context)
 
     sigfillset(&all);
     pthread_sigmask(SIG_SETMASK, &all, &before);
-    error = pthread_create(thread, NULL, run, context);
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    error = pthread_create(thread, nullptr, run, context);
+    pthread_sigmask(SIG_SETMASK, &before, nullptr);
     return error == 0;
 }

@@ -33,7 +33,7 @@ static void on_query_end(struct attempt *a)
 
 static bool is_any_query_running(const struct pawl *p)
 {
-    for (size_t i = 0; p->id_queries != NULL && i < p->endpoints.n; i++) {
+    for (size_t i = 0; p->id_queries != nullptr && i < p->endpoints.n; i++) {
         if (!p->id_queries[i].has_ended) {
             return true;
         }
@@ -79,13 +79,13 @@ void identity_start_queries(struct pawl *p, uint64_t timeout_ms)
 
 void identity_stop_queries(struct pawl *p)
 {
-    for (size_t i = 0; p->id_queries != NULL && i < p->endpoints.n; i++) {
+    for (size_t i = 0; p->id_queries != nullptr && i < p->endpoints.n; i++) {
         attempt_stop(&p->id_queries[i]);
         free(p->id_queries[i].text);
         pawl_free(p->id_queries[i].result);
     }
     free(p->id_queries);
-    p->id_queries = NULL;
+    p->id_queries = nullptr;
     pawl_prune(p);
 }
 
@@ -129,9 +129,9 @@ static enum pawl_status compare(struct pawl *p)
     for (size_t i = 0; i < p->endpoints.n; i++) {
         const struct pawl_header *h;
 
-        pawl_run_events(p, &p->id_queries[i].has_ended, NULL);
+        pawl_run_events(p, &p->id_queries[i].has_ended, nullptr);
         h = p->id_queries[i].result;
-        if (h == NULL) {
+        if (h == nullptr) {
             continue; /* the query has failed */
         }
         if (first.cluster_id == 0) {

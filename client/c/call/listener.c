@@ -26,8 +26,8 @@ struct listeners *listeners_new(void)
 {
     struct listeners *all = mem_alloc(1, sizeof(*all));
 
-    pthread_mutex_init(&all->mutex, NULL);
-    pthread_cond_init(&all->changed, NULL);
+    pthread_mutex_init(&all->mutex, nullptr);
+    pthread_cond_init(&all->changed, nullptr);
     return all;
 }
 
@@ -44,7 +44,7 @@ void listeners_free(struct listeners *all)
     all->is_stopping = true;
     unlock(all);
     if (all->has_thread) {
-        pthread_join(all->thread, NULL);
+        pthread_join(all->thread, nullptr);
     }
     pthread_cond_destroy(&all->changed);
     pthread_mutex_destroy(&all->mutex);
@@ -59,13 +59,13 @@ static void report_first(struct listeners *all)
     pawl_listener *function = c.listener->function;
     void *context = c.listener->context;
 
-    ASSERT(function != NULL);
+    ASSERT(function != nullptr);
     ARRAY_REMOVE(all->queue, all->n, 0);
     all->running = c.listener;
     unlock(all);
     function(context, c.state);
     pthread_mutex_lock(&all->mutex);
-    all->running = NULL;
+    all->running = nullptr;
     pthread_cond_broadcast(&all->changed);
 }
 
@@ -82,12 +82,12 @@ static void *run(void *context)
         }
     }
     unlock(all);
-    return NULL;
+    return nullptr;
 }
 
 static void queue_change(struct listeners *all, struct listener *l, bool state)
 {
-    if (l->function != NULL) {
+    if (l->function != nullptr) {
         ARRAY_APPEND(all->queue, all->n, (struct change){l, state});
         pthread_cond_broadcast(&all->changed);
     }
@@ -112,11 +112,11 @@ bool listener_attach(struct listeners *all, struct listener *l,
         pthread_cond_wait(&all->changed, &all->mutex);
     }
     drop_changes(all, l);
-    if (function != NULL && !all->has_thread) {
+    if (function != nullptr && !all->has_thread) {
         all->has_thread = pawl_start_thread(&all->thread, run, all);
     }
-    ok = function == NULL || all->has_thread;
-    l->function = ok ? function : NULL;
+    ok = function == nullptr || all->has_thread;
+    l->function = ok ? function : nullptr;
     l->context = context;
     if (l->is_false) {
         queue_change(all, l, false); /* a new callback assumes true */

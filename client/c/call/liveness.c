@@ -81,7 +81,7 @@ static bool is_connected(const struct liveness *s, bool is_bulk)
     const struct rpc_channel *channel =
         pawl_connection(s->p, s->endpoint, is_bulk)->channel;
 
-    return channel != NULL && rpc_channel_is_up(channel);
+    return channel != nullptr && rpc_channel_is_up(channel);
 }
 
 /* When anything last arrived on that connection; 0 if it is not up. */
@@ -119,7 +119,7 @@ static uint64_t last_signal_ms(const struct liveness *s,
                                const struct attempt *a)
 {
     bool is_health_check_sent =
-        s->health_check != NULL && is_connected(s, false);
+        s->health_check != nullptr && is_connected(s, false);
     bool counts_bulk = a->request->is_bulk || is_health_check_sent;
 
     return MAX(input_ms(s, false), counts_bulk ? input_ms(s, true) : 0);
@@ -135,11 +135,11 @@ static uint64_t due_ms(const struct liveness *s)
     const struct attempt *oldest = TAILQ_FIRST(&s->waiting);
     uint64_t since_ms;
 
-    ASSERT(oldest != NULL);
+    ASSERT(oldest != nullptr);
     ASSERT(s->n_health_checks <= HEALTH_CHECK_DOUBLINGS_MAX);
     since_ms =
         MAX(last_signal_ms(s, oldest), MAX(s->checked_ms, oldest->start_ms));
-    if (s->health_check != NULL) {
+    if (s->health_check != nullptr) {
         return since_ms + MAX(health_check_timeout_ms(s), least_ms);
     }
     return since_ms + (health_check_delay_ms(s) << s->n_health_checks);
@@ -165,7 +165,7 @@ static void on_health_check_end(struct rpc_call *rpc, enum grpc_code code,
     (void)code;
     (void)text;
     (void)maybe_processed;
-    s->health_check = NULL;
+    s->health_check = nullptr;
     if (pawl_connection(s->p, s->endpoint, false)->is_suspect) {
         return;
     }
@@ -179,7 +179,7 @@ static void on_health_check_end(struct rpc_call *rpc, enum grpc_code code,
 
 static void send_health_check(struct liveness *s)
 {
-    static const struct rpc_call_events events = {NULL, on_health_check_end};
+    static const struct rpc_call_events events = {nullptr, on_health_check_end};
     Grpc__Health__V1__HealthCheckRequest request =
         GRPC__HEALTH__V1__HEALTH_CHECK_REQUEST__INIT;
 
@@ -189,11 +189,11 @@ static void send_health_check(struct liveness *s)
      * election.
      */
     request.service = (char *)"probe";
-    ASSERT(s->health_check == NULL);
+    ASSERT(s->health_check == nullptr);
     s->checked_ms = clock_ms();
     s->health_check = rpc_call_start(
         pawl_channel(s->p, s->endpoint, false), "/grpc.health.v1.Health/Check",
-        &grpc__health__v1__health_check_response__descriptor, NULL, 0, 0,
+        &grpc__health__v1__health_check_response__descriptor, nullptr, 0, 0,
         &events, s);
     rpc_call_send(s->health_check, &request.base);
     rpc_call_half_close(s->health_check);
@@ -227,7 +227,7 @@ static void on_due(struct timer *t)
 {
     struct liveness *s = CONTAINER_OF(t, struct liveness, timer);
 
-    if (s->health_check != NULL && is_late(t)) {
+    if (s->health_check != nullptr && is_late(t)) {
         /*
          * The timer was late, and the response may already be in the socket, so
          * the timeout starts again.
@@ -236,13 +236,13 @@ static void on_due(struct timer *t)
     }
     if (clock_ms() < due_ms(s)) {
         timer_set(s->p->base, t, due_ms(s)); /* input has postponed it */
-    } else if (s->health_check == NULL) {
+    } else if (s->health_check == nullptr) {
         send_health_check(s);
         timer_set(s->p->base, t, due_ms(s));
     } else {
         record_missed_health_check(s);
         liveness_fail_over(s);
-        if (s->p->on_unresponsive != NULL) {
+        if (s->p->on_unresponsive != nullptr) {
             s->p->on_unresponsive(s->p, s->endpoint);
         }
     }
@@ -256,7 +256,7 @@ void liveness_init(struct liveness *s, struct pawl *p, size_t endpoint)
 
 void liveness_cancel_unneeded_health_check(struct liveness *s)
 {
-    if (s->health_check != NULL && TAILQ_EMPTY(&s->waiting)) {
+    if (s->health_check != nullptr && TAILQ_EMPTY(&s->waiting)) {
         rpc_call_cancel(s->health_check);
     }
 }
@@ -270,7 +270,7 @@ bool liveness_is_health_check_overdue(const struct liveness *s)
 {
     uint64_t since_ms = MAX(s->checked_ms, input_ms(s, false));
 
-    return s->health_check != NULL &&
+    return s->health_check != nullptr &&
            clock_ms() >= since_ms + health_check_timeout_ms(s);
 }
 
@@ -328,7 +328,7 @@ void liveness_on_state(void *liveness, bool is_up, const char *reason)
         return;
     }
     /* The requests that have waited for this connection are sent now. */
-    for (struct attempt *a = TAILQ_FIRST(&s->waiting); a != NULL; a = next) {
+    for (struct attempt *a = TAILQ_FIRST(&s->waiting); a != nullptr; a = next) {
         next = TAILQ_NEXT(a, link);
         if (cannot_fail_over(a)) {
             liveness_end(a, false);

@@ -11,8 +11,8 @@
 static void set_token(struct pawl *p, const char *token)
 {
     free(p->token);
-    p->token = NULL;
-    if (token != NULL) {
+    p->token = nullptr;
+    if (token != nullptr) {
         p->token = mem_strdup(token);
         p->n_tokens++;
     }
@@ -29,7 +29,7 @@ static bool take_token(void *context, const ProtobufCMessage *m)
 
 bool login_step(struct pawl *p, union step_message *m, struct request *r)
 {
-    if (p->shared->user == NULL || p->token != NULL) {
+    if (p->shared->user == nullptr || p->token != nullptr) {
         return false;
     }
     etcdserverpb__authenticate_request__init(&m->login);
@@ -50,7 +50,7 @@ bool login_step_done(struct pawl *p, const struct retry_decision *d)
     if (d->cause == CAUSE_NO_AUTH) {
         set_token(p, "");
     }
-    return p->token != NULL;
+    return p->token != nullptr;
 }
 
 bool login_again(struct pawl *p, unsigned n_tokens, unsigned *rejections)
@@ -58,7 +58,7 @@ bool login_again(struct pawl *p, unsigned n_tokens, unsigned *rejections)
     if (n_tokens != p->n_tokens) {
         return true; /* another call has logged in meanwhile */
     }
-    set_token(p, NULL);
-    return p->shared->user != NULL &&
+    set_token(p, nullptr);
+    return p->shared->user != nullptr &&
            retry_may_replace(rejections, clock_boot_ms() - p->login_ms);
 }

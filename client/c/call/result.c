@@ -30,7 +30,7 @@ void *result_new(size_t size)
 
 void pawl_free(void *result)
 {
-    if (result != NULL) {
+    if (result != nullptr) {
         arena_release(&result_of(result)->arena);
         free(result_of(result));
     }
@@ -54,12 +54,12 @@ struct pawl_bytes result_bytes(void *result, ProtobufCBinaryData from)
 
 const char *result_text(void *result, const char *s)
 {
-    return arena_printf(&result_of(result)->arena, "%s", s != NULL ? s : "");
+    return arena_printf(&result_of(result)->arena, "%s", s != nullptr ? s : "");
 }
 
 void result_give(void *result, void *to)
 {
-    if (to == NULL) {
+    if (to == nullptr) {
         pawl_free(result);
         return;
     }
@@ -75,7 +75,7 @@ static size_t header_offset(const ProtobufCMessage *response)
         protobuf_c_message_descriptor_get_field_by_name(response->descriptor,
                                                         "header");
 
-    return field != NULL && field->descriptor ==
+    return field != nullptr && field->descriptor ==
                                 &etcdserverpb__response_header__descriptor
                ? field->offset
                : 0;
@@ -84,12 +84,12 @@ static size_t header_offset(const ProtobufCMessage *response)
 struct pawl_header header_of(const ProtobufCMessage *response)
 {
     size_t offset = header_offset(response);
-    const Etcdserverpb__ResponseHeader *h = NULL;
+    const Etcdserverpb__ResponseHeader *h = nullptr;
 
     if (offset > 0) {
         memcpy(&h, (const char *)response + offset, sizeof(void *));
     }
-    if (h == NULL) {
+    if (h == nullptr) {
         return (struct pawl_header){};
     }
     return (struct pawl_header){
@@ -102,7 +102,7 @@ struct pawl_header header_of(const ProtobufCMessage *response)
 
 void *result_part(void **result, const void *response, size_t size)
 {
-    struct pawl_header *first = *result != NULL ? result_alloc(*result, 1, size)
+    struct pawl_header *first = *result != nullptr ? result_alloc(*result, 1, size)
                                                 : (*result = result_new(size));
 
     ASSERT(size >= sizeof(*first));
@@ -112,7 +112,7 @@ void *result_part(void **result, const void *response, size_t size)
 
 void *result_for(const void *response, size_t size)
 {
-    return result_part(&(void *){NULL}, response, size);
+    return result_part(&(void *){nullptr}, response, size);
 }
 
 void *header_convert(const void *response)
@@ -133,9 +133,9 @@ void *message_convert(const void *response)
     ASSERT(header_offset(from) > 0);
     copy = protobuf_c_message_unpack(d, &result_of(to)->arena.allocator,
                                      packed.size, packed.data);
-    ASSERT(copy != NULL);
+    ASSERT(copy != nullptr);
     memcpy(to, copy, d->sizeof_message);
-    *header = *header != NULL ? *header : &empty;
+    *header = *header != nullptr ? *header : &empty;
     return to;
 }
 
@@ -164,7 +164,7 @@ const struct pawl_kv *kvs_from(void *result, Mvccpb__KeyValue *const *from,
 
 const struct pawl_kv *kv_or_null(void *result, Mvccpb__KeyValue *from)
 {
-    return from != NULL ? kvs_from(result, &from, 1) : NULL;
+    return from != nullptr ? kvs_from(result, &from, 1) : nullptr;
 }
 
 int64_t revision_after(int64_t revision)

@@ -24,7 +24,7 @@
 void session_forget(struct session *s)
 {
     free(s->text);
-    s->text = NULL;
+    s->text = nullptr;
     s->lease = 0;
 }
 

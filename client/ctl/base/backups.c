@@ -19,7 +19,7 @@
 
 void ctl_backups_new_name(char name[CTL_BACKUP_NAME_BYTES])
 {
-    time_t now = time(NULL);
+    time_t now = time(nullptr);
     struct tm tm;
 
     strftime(name, CTL_BACKUP_NAME_BYTES, NAME_FORMAT, gmtime_r(&now, &tm));
@@ -32,7 +32,7 @@ static int has_backup_name(const struct dirent *e)
     char name[CTL_BACKUP_NAME_BYTES];
     struct tm tm = {};
 
-    return strptime(e->d_name, NAME_FORMAT, &tm) != NULL &&
+    return strptime(e->d_name, NAME_FORMAT, &tm) != nullptr &&
            strftime(name, sizeof(name), NAME_FORMAT, &tm) > 0 &&
            strcmp(name, e->d_name) == 0;
 }
@@ -62,7 +62,7 @@ static bool remove_backup(struct ctl *ctl, const char *path)
 static bool revisions_are_monotonic(struct ctl *ctl, char *const *paths,
                                     size_t n)
 {
-    const char *highest_path = NULL;
+    const char *highest_path = nullptr;
     int64_t highest = 0;
 
     for (size_t i = 0; i < n; i++) {
@@ -114,7 +114,7 @@ int ctl_backups_remove_old(struct ctl *ctl, const char *directory,
         stat(directory, &parent) == 0 && lstat(newest_path, &own) == 0
             ? scandir(directory, &entries, has_backup_name, alphasort)
             : -1;
-    char **paths = NULL; /* the backups up to the newest, in order */
+    char **paths = nullptr; /* the backups up to the newest, in order */
     size_t n = 0;
     bool may_remove, ok;
 

@@ -71,7 +71,7 @@ static void add_unless_ignored(sigset_t *set, int signal)
 {
     struct sigaction now;
 
-    if (sigaction(signal, NULL, &now) == 0 && now.sa_handler != SIG_IGN) {
+    if (sigaction(signal, nullptr, &now) == 0 && now.sa_handler != SIG_IGN) {
         sigaddset(set, signal);
     }
 }
@@ -99,7 +99,7 @@ void ctl_child_init(void)
     sigset_t set;
 
     user_signals(&set);
-    sigprocmask(SIG_BLOCK, &set, NULL);
+    sigprocmask(SIG_BLOCK, &set, nullptr);
     ctl_supervisor_be_init();
 }
 
@@ -121,7 +121,7 @@ int ctl_child_block(void)
     sigset_t set;
 
     termination_signals(&set);
-    sigprocmask(SIG_BLOCK, &set, NULL);
+    sigprocmask(SIG_BLOCK, &set, nullptr);
     return open_signals(&set);
 }
 
@@ -130,7 +130,7 @@ int ctl_child_block_as_standby(void)
     sigset_t set;
 
     termination_signals(&set);
-    sigprocmask(SIG_BLOCK, &set, NULL);
+    sigprocmask(SIG_BLOCK, &set, nullptr);
     sigdelset(&set, SIGHUP);
     return open_signals(&set);
 }
@@ -142,7 +142,7 @@ void ctl_child_discard_sighup(void)
     sigemptyset(&set);
     sigaddset(&set, SIGHUP);
     /* This fails if the signal is not pending. */
-    (void)sigtimedwait(&set, NULL, &(struct timespec){});
+    (void)sigtimedwait(&set, nullptr, &(struct timespec){});
 }
 
 void ctl_child_unblock(void)
@@ -150,7 +150,7 @@ void ctl_child_unblock(void)
     sigset_t set;
 
     termination_signals(&set);
-    sigprocmask(SIG_UNBLOCK, &set, NULL);
+    sigprocmask(SIG_UNBLOCK, &set, nullptr);
 }
 
 /* ---- while it runs ------------------------------------------------------- */
@@ -198,7 +198,7 @@ static void take_signal(struct child *c, int signal, bool from_kernel)
     switch (signal) {
     case SIGCHLD:
         /* Reap all children, because a subreaper may inherit orphans. */
-        while (waitpid(-1, NULL, WNOHANG) > 0) {
+        while (waitpid(-1, nullptr, WNOHANG) > 0) {
         }
         break;
     case SIGINT:
@@ -270,7 +270,7 @@ static int watch_lease(struct child *c)
 {
     uint64_t left;
 
-    if (c->keepalive == NULL) {
+    if (c->keepalive == nullptr) {
         return -1;
     }
     left = pawl_keepalive_remaining_ms(c->keepalive);
@@ -307,7 +307,7 @@ static int print_notice(struct child *c, int wait_ms)
         return wait_ms >= 0 && wait_ms < left_ms ? wait_ms : left_ms;
     }
     if (c->notice_ms != 0) {
-        bool flag_helps = c->keepalive != NULL && c->termination_signal == 0 &&
+        bool flag_helps = c->keepalive != nullptr && c->termination_signal == 0 &&
                           !c->ctl->options.leave_daemons;
 
         c->notice_ms = 0;
@@ -386,7 +386,7 @@ static uint64_t grace_of(const struct pawl_lock_result *lock)
  * killed itself, or could not go on after an error. */
 static void explain_end(struct child *c)
 {
-    if (c->keepalive != NULL &&
+    if (c->keepalive != nullptr &&
         pawl_keepalive_status(c->keepalive) == PAWL_LOST) {
         /* The supervisor may have noticed it before watch_lease() did. */
         report_loss(c, LOCK_LOST_TEXT);
@@ -408,7 +408,7 @@ static void receive_signals(struct child *c, sigset_t *before)
     sigset_t set, user;
 
     user_signals(&user);
-    while (sigtimedwait(&user, NULL, &(struct timespec){}) > 0) {
+    while (sigtimedwait(&user, nullptr, &(struct timespec){}) > 0) {
         /* A signal that arrived while no command was running is dropped. */
     }
     termination_signals(&set);
@@ -461,7 +461,7 @@ static int run(struct child *c, const struct ctl_command *command)
         ctl_error(c->ctl, "cannot start a process for %s: %s",
                   command->words[0], strerror(errno));
     }
-    sigprocmask(SIG_SETMASK, &before, NULL);
+    sigprocmask(SIG_SETMASK, &before, nullptr);
     close(c->signals);
     return c->terminating ? CTL_LOST : c->code;
 }
@@ -514,7 +514,7 @@ int ctl_child_run_locked(struct ctl *ctl, const struct pawl_hold *hold,
     export_lock(ctl, hold->lock);
     command.variables = environ; /* setenv() may have moved it */
     code = run(&c, &command);
-    if (termination_signal != NULL) {
+    if (termination_signal != nullptr) {
         *termination_signal = c.termination_signal;
     }
     has_died_of_sigint = c.termination_signal == SIGINT && code == 128 + SIGINT;

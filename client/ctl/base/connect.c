@@ -56,19 +56,19 @@ static bool complete_user(struct ctl *ctl)
     bool is_whole; /* ignored, because a stored password may be a part */
     char *colon;
 
-    if (user == NULL || user[0] == '\0') {
+    if (user == nullptr || user[0] == '\0') {
         return true;
     }
     ctl->user = ctl_keep(ctl, mem_strdup(user));
-    colon = password == NULL ? strchr(ctl->user, ':') : NULL;
-    if (colon != NULL) {
+    colon = password == nullptr ? strchr(ctl->user, ':') : nullptr;
+    if (colon != nullptr) {
         *colon = '\0';
         password = colon + 1;
     }
-    ctl->password = password != NULL
+    ctl->password = password != nullptr
                         ? ctl_keep(ctl, mem_strdup(password))
                         : ctl_read_password(ctl, "Password: ", &is_whole);
-    return ctl->password != NULL;
+    return ctl->password != nullptr;
 }
 
 static int open_endpoints(struct ctl *ctl, const char *endpoints, bool logs_in)
@@ -77,26 +77,26 @@ static int open_endpoints(struct ctl *ctl, const char *endpoints, bool logs_in)
     char error[PAWL_ERROR_BYTES];
 
     if (!logs_in) {
-        o.user = o.password = NULL;
+        o.user = o.password = nullptr;
     }
     pawl_close(ctl->pawl);
     ctl->pawl = pawl_open(&o, error);
-    if (ctl->pawl == NULL) {
-        return ctl_usage(ctl, NULL, "%s", error);
+    if (ctl->pawl == nullptr) {
+        return ctl_usage(ctl, nullptr, "%s", error);
     }
-    if (ctl->options.as_etcdctl && endpoints != NULL) {
+    if (ctl->options.as_etcdctl && endpoints != nullptr) {
         size_t n;
         char **typed = ctl_split(ctl, endpoints, ", ", &n);
 
         ctl->typed_endpoints =
-            n == pawl_endpoint_count(ctl->pawl) ? typed : NULL;
+            n == pawl_endpoint_count(ctl->pawl) ? typed : nullptr;
     }
     return CTL_OK;
 }
 
 const char *ctl_endpoint_name(const struct ctl *ctl, size_t i)
 {
-    return ctl->typed_endpoints != NULL ? ctl->typed_endpoints[i]
+    return ctl->typed_endpoints != nullptr ? ctl->typed_endpoints[i]
                                         : pawl_endpoint(ctl->pawl, i);
 }
 
@@ -106,7 +106,7 @@ static int rank_of(const struct ctl *ctl, const char *url)
     if (!ctl_may_send_password(ctl, url)) {
         return 0;
     }
-    if (url_socket_path(url) != NULL) {
+    if (url_socket_path(url) != nullptr) {
         return 1;
     }
     return ctl_was_given_tls(ctl) && !url_uses_tls(url) ? 2 : 3;
@@ -128,7 +128,7 @@ static const char *url_of(const struct ctl *ctl, const Etcdserverpb__Member *m)
 int ctl_open_members(struct ctl *ctl, const Etcdserverpb__MemberListResponse *r,
                      bool needs_login)
 {
-    const char *unverified = NULL;
+    const char *unverified = nullptr;
     char *text;
     size_t size;
     FILE *list = ctl_memstream(&text, &size);
@@ -143,7 +143,7 @@ int ctl_open_members(struct ctl *ctl, const Etcdserverpb__MemberListResponse *r,
         }
     }
     fclose(list);
-    if (unverified != NULL && needs_login) {
+    if (unverified != nullptr && needs_login) {
         code = ctl_error(ctl,
                          "the password is not sent to the advertised URL %s, "
                          "which cannot be verified; add it to --endpoints%s",
@@ -152,11 +152,11 @@ int ctl_open_members(struct ctl *ctl, const Etcdserverpb__MemberListResponse *r,
                              ? ", or let its member advertise an https URL"
                              : ", or add --cluster");
     } else if (size > 0) {
-        code = open_endpoints(ctl, text, unverified == NULL);
+        code = open_endpoints(ctl, text, unverified == nullptr);
     } else {
         ctl_error(ctl, "no member has published a client URL yet; try again");
     }
-    if (code == CTL_OK && r->header != NULL) {
+    if (code == CTL_OK && r->header != nullptr) {
         ctl_set_cluster(ctl->pawl, r->header->cluster_id);
     }
     free(text);
@@ -168,7 +168,7 @@ int ctl_open_members(struct ctl *ctl, const Etcdserverpb__MemberListResponse *r,
  * a lock use them too. */
 static int discover_endpoints(struct ctl *ctl)
 {
-    struct pawl_options o = ctl_pawl_options(ctl, NULL);
+    struct pawl_options o = ctl_pawl_options(ctl, nullptr);
     char error[PAWL_ERROR_BYTES];
     size_t size;
     char *text;
@@ -178,7 +178,7 @@ static int discover_endpoints(struct ctl *ctl)
     o.discovery_srv_name = ctl->options.discovery_srv_name;
     o.tls = o.tls || !ctl->options.insecure_discovery;
     ctl->pawl = pawl_open(&o, error);
-    if (ctl->pawl == NULL) {
+    if (ctl->pawl == nullptr) {
         ctl_error(ctl, "%s", error);
         return CTL_UNAVAILABLE;
     }
@@ -213,7 +213,7 @@ static void warn_of_repeated_endpoints(const struct ctl *ctl)
 
 static bool is_empty(const char *value)
 {
-    return value != NULL && value[0] == '\0';
+    return value != nullptr && value[0] == '\0';
 }
 
 static void keep_given_endpoints(struct ctl *ctl)
@@ -234,8 +234,8 @@ int ctl_open(struct ctl *ctl)
     enum pawl_status st;
     int code;
 
-    if (conflict != NULL) {
-        return ctl_usage(ctl, NULL,
+    if (conflict != nullptr) {
+        return ctl_usage(ctl, nullptr,
                          "PAWLCTL_ENDPOINTS and %s may name different "
                          "clusters; unset one of them",
                          conflict);
@@ -244,14 +244,14 @@ int ctl_open(struct ctl *ctl)
     if (ctl->options.as_etcdctl &&
         (is_empty(ctl->options.cacert) || is_empty(ctl->options.cert) ||
          is_empty(ctl->options.key))) {
-        return ctl_usage(ctl, NULL,
+        return ctl_usage(ctl, nullptr,
                          "--cacert, --cert and --key must not be empty");
     }
     if (!complete_user(ctl)) {
-        return ctl_usage(ctl, NULL, "no password given for --user '%s'",
+        return ctl_usage(ctl, nullptr, "no password given for --user '%s'",
                          ctl->user);
     }
-    code = ctl->options.discovery_srv != NULL
+    code = ctl->options.discovery_srv != nullptr
                ? discover_endpoints(ctl)
                : open_endpoints(ctl, ctl->options.endpoints, true);
     if (code != CTL_OK) {
@@ -325,7 +325,7 @@ static void *run_query(void *context)
     struct query_task *task = context;
     struct ctl_answer *a = task->answer;
     bool has_scheme =
-        url_uses_tls(a->endpoint) || url_socket_path(a->endpoint) != NULL;
+        url_uses_tls(a->endpoint) || url_socket_path(a->endpoint) != nullptr;
     char *url = mem_printf("%s%s", has_scheme ? "" : "http://", a->endpoint);
     struct pawl_options o = ctl_pawl_options(task->ctl, url);
     char error[PAWL_ERROR_BYTES];
@@ -333,10 +333,10 @@ static void *run_query(void *context)
 
     o.call_timeout_ms = (uint32_t)task->timeout_ms;
     if (!ctl_may_send_password(task->ctl, a->endpoint)) {
-        o.user = o.password = NULL;
+        o.user = o.password = nullptr;
     }
     p = pawl_open(&o, error);
-    if (p == NULL) {
+    if (p == nullptr) {
         /* The TLS files may have become unreadable since ctl_open(). */
         a->error = mem_strdup(error);
         a->code = PAWL_UNAVAILABLE;
@@ -346,12 +346,12 @@ static void *run_query(void *context)
         a->code = task->query(task->ctl, p, a);
     }
     a->end_ms = clock_ms();
-    if (a->code != PAWL_OK && a->error == NULL) {
+    if (a->code != PAWL_OK && a->error == nullptr) {
         ctl_record_error(a, p);
     }
     pawl_close(p);
     free(url);
-    return NULL;
+    return nullptr;
 }
 
 struct ctl_answers ctl_query_all(const struct ctl *ctl, uint64_t timeout_ms,
@@ -372,7 +372,7 @@ struct ctl_answers ctl_query_all(const struct ctl *ctl, uint64_t timeout_ms,
     }
     for (size_t i = 0; i < n; i++) {
         if (tasks[i].has_thread) {
-            pthread_join(tasks[i].thread, NULL);
+            pthread_join(tasks[i].thread, nullptr);
         } else {
             (void)run_query(&tasks[i]); /* no thread could be created */
         }
@@ -399,7 +399,7 @@ enum pawl_status ctl_query_status(const struct ctl *ctl, struct pawl *p,
                                   struct ctl_answer *a)
 {
     (void)ctl;
-    return ctl_call_endpoint(p, 0, "Maintenance/Status", NULL, &a->status);
+    return ctl_call_endpoint(p, 0, "Maintenance/Status", nullptr, &a->status);
 }
 
 enum pawl_status ctl_query_stats(const struct ctl *ctl, struct pawl *p,
@@ -408,7 +408,7 @@ enum pawl_status ctl_query_stats(const struct ctl *ctl, struct pawl *p,
     enum pawl_status st = ctl_query_status(ctl, p, a);
 
     if (st == PAWL_OK) { /* a->stats stays NULL for an etcd */
-        (void)ctl_call_endpoint(p, 0, "Maintenance/Stats", NULL, &a->stats);
+        (void)ctl_call_endpoint(p, 0, "Maintenance/Stats", nullptr, &a->stats);
     }
     return st;
 }
@@ -437,7 +437,7 @@ bool ctl_record_if_no_leader(struct ctl_answer *a)
 {
     struct buffer text = {};
 
-    if (a->status == NULL || a->status->leader != 0) {
+    if (a->status == nullptr || a->status->leader != 0) {
         return false;
     }
     text_add(&text, "no leader");
@@ -512,7 +512,7 @@ void ctl_explain_failure(const struct ctl *ctl, const struct pawl *p)
     all =
         ctl_query_all(ctl, ctl_scaled_ms(ctl, (uint32_t)ms), ctl_query_status);
     for (size_t i = 0; i < all.n; i++) {
-        has_response |= all.list[i].status != NULL;
+        has_response |= all.list[i].status != nullptr;
         if (ctl_record_if_no_leader(&all.list[i])) {
             ctl_say(ctl->err, "%s: %s", all.list[i].endpoint,
                     all.list[i].error);
@@ -584,7 +584,7 @@ static void describe_exchange(struct ctl_printer *p, const void *result)
     const struct exchange *e = result;
     struct ctl_field request[CTL_FIELDS_MAX + 1];
 
-    ctl_message_fields(request, e->request, NULL);
+    ctl_message_fields(request, e->request, nullptr);
     for (struct ctl_field *f = request; f->type != CTL_TYPE_END; f++) {
         f->json = CTL_NEVER;
         /* Arguments are printed as they were given, also with --hex. */
@@ -602,7 +602,7 @@ int ctl_send(struct ctl *ctl, const void *request, const char *text)
     if (st == PAWL_EXISTS && ctl->options.if_not_exists) {
         return CTL_OK;
     }
-    if (st != PAWL_OK || ctl->subcommand->describe != NULL) {
+    if (st != PAWL_OK || ctl->subcommand->describe != nullptr) {
         return ctl_report(ctl, st, ctl->subcommand->describe, r);
     }
     ctl_print(ctl->out, &ctl->options, describe_exchange,

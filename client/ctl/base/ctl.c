@@ -50,12 +50,12 @@ void *ctl_defer(struct ctl *ctl, void (*release)(void *), void *object)
 
 void *ctl_keep(struct ctl *ctl, void *memory)
 {
-    return memory != NULL ? ctl_defer(ctl, free, memory) : NULL;
+    return memory != nullptr ? ctl_defer(ctl, free, memory) : nullptr;
 }
 
 void ctl_release(struct ctl *ctl)
 {
-    for (struct ctl_deferred *d; (d = ctl->deferred) != NULL; free(d)) {
+    for (struct ctl_deferred *d; (d = ctl->deferred) != nullptr; free(d)) {
         ctl->deferred = d->next;
         d->release(d->object);
     }
@@ -67,7 +67,7 @@ char **ctl_split(struct ctl *ctl, const char *text, const char *separators,
     char **words = ctl_keep(ctl, mem_alloc(strlen(text) + 1, sizeof(*words)));
     char *rest = ctl_keep(ctl, mem_strdup(text));
 
-    for (*n = 0; (words[*n] = strtok_r(rest, separators, &rest)) != NULL;) {
+    for (*n = 0; (words[*n] = strtok_r(rest, separators, &rest)) != nullptr;) {
         ++*n;
     }
     return words;
@@ -77,8 +77,8 @@ const char *ctl_subcommand_name(const struct ctl_subcommand *sub,
                                 char name[CTL_NAME_BYTES])
 {
     snprintf(name, CTL_NAME_BYTES, "%s%s%s", sub->name,
-             sub->subname != NULL ? " " : "",
-             sub->subname != NULL ? sub->subname : "");
+             sub->subname != nullptr ? " " : "",
+             sub->subname != nullptr ? sub->subname : "");
     return name;
 }
 
@@ -108,16 +108,16 @@ int ctl_usage(struct ctl *ctl, const struct ctl_subcommand *sub,
     va_list ap;
 
     fprintf(ctl->err, "pawlctl: ");
-    if (sub != NULL) {
+    if (sub != nullptr) {
         fprintf(ctl->err, "%s: ", ctl_subcommand_name(sub, name));
     }
     va_start(ap, format);
     ctl_vsay(ctl->err, "", format, ap);
     va_end(ap);
-    if (sub != NULL) {
+    if (sub != nullptr) {
         ctl_print_usage(ctl->err, sub);
     }
-    ctl_say(ctl->err, "try 'pawlctl %s%s--help'", name, sub != NULL ? " " : "");
+    ctl_say(ctl->err, "try 'pawlctl %s%s--help'", name, sub != nullptr ? " " : "");
     return CTL_USAGE;
 }
 
@@ -126,7 +126,7 @@ int ctl_wrong_arguments(struct ctl *ctl)
     const struct ctl_subcommand *sub = ctl->subcommand;
 
     return ctl_usage(ctl, sub, "expected %s",
-                     sub->expected != NULL ? sub->expected
+                     sub->expected != nullptr ? sub->expected
                      : sub->max > 0        ? sub->arguments
                                            : "no arguments");
 }
@@ -135,15 +135,15 @@ int ctl_wrong_arguments(struct ctl *ctl)
  * subcommand runs. Returns a clause that explains this, or an empty string. */
 static const char *hint_of(const struct ctl_subcommand *sub, const char *error)
 {
-    if (sub == NULL || sub->max == 0 ||
+    if (sub == nullptr || sub->max == 0 ||
         strstr(error, "unknown flag") != error) {
         return "";
     }
-    if (strstr(sub->arguments, "-- COMMAND") != NULL) {
+    if (strstr(sub->arguments, "-- COMMAND") != nullptr) {
         return "; if the flag belongs to COMMAND, put -- before COMMAND: ... "
                "-- sh -c date";
     }
-    return strstr(error, " --") != NULL
+    return strstr(error, " --") != nullptr
                ? ""
                : "; if it is an argument, put -- before it: ... -- -5";
 }
@@ -153,10 +153,10 @@ int ctl_parse(struct ctl *ctl, bool is_global, int argc, char **argv)
     const struct ctl_subcommand *sub = ctl->subcommand;
     int rest;
     char *error =
-        ctl_parse_flags(&ctl->options, sub != NULL ? sub->flags : NULL,
+        ctl_parse_flags(&ctl->options, sub != nullptr ? sub->flags : nullptr,
                         is_global, argc, argv, &rest);
 
-    if (error != NULL) {
+    if (error != nullptr) {
         ctl_usage(ctl, sub, "%s%s", error, hint_of(sub, error));
         free(error);
         return CTL_USAGE;

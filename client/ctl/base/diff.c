@@ -28,7 +28,7 @@ struct text {
 static struct text split(struct pawl_bytes b)
 {
     const uint8_t *data = b.data;
-    struct line *lines = NULL;
+    struct line *lines = nullptr;
     size_t n = 0, capacity = 0;
 
     for (size_t start = 0, i = 0; i < b.size; i++) {
@@ -72,7 +72,7 @@ static void mark_path(struct text *a, struct text *b, const int *reach, int d,
 {
     for (; d >= 0; k = previous_diagonal(reach, d--, k)) {
         for (int x = after_edit(reach, d, k); x < REACH(d, k); x++) {
-            ASSERT(a->lines != NULL && b->lines != NULL);
+            ASSERT(a->lines != nullptr && b->lines != nullptr);
             a->lines[x].is_common = b->lines[x - k].is_common = true;
         }
     }
@@ -203,7 +203,7 @@ void ctl_print_short(FILE *out, struct pawl_bytes value)
 /* Prints "SIGN KEY = VALUE", or nothing if kv is NULL. */
 static void print_pair(FILE *out, const char *sign, const struct pawl_kv *kv)
 {
-    if (kv != NULL) {
+    if (kv != nullptr) {
         fputs(sign, out);
         ctl_print_escaped(out, kv->key);
         fputs(" = ", out);
@@ -215,7 +215,7 @@ static void print_pair(FILE *out, const char *sign, const struct pawl_kv *kv)
 static void print_name(FILE *out, const char *sign, const struct pawl_kv *kv)
 {
     fputs(sign, out);
-    ctl_print_escaped(out, kv != NULL ? kv->key : pawl_text("/dev/null"));
+    ctl_print_escaped(out, kv != nullptr ? kv->key : pawl_text("/dev/null"));
     fputc('\n', out);
 }
 
@@ -223,16 +223,16 @@ static void describe_difference(struct ctl_printer *p, const void *result)
 {
     const struct pawl_kv *const *pairs = result;
     const struct pawl_kv *before = pairs[0], *after = pairs[1];
-    struct pawl_bytes old = before != NULL ? before->value : pawl_text("");
-    struct pawl_bytes new = after != NULL ? after->value : pawl_text("");
+    struct pawl_bytes old = before != nullptr ? before->value : pawl_text("");
+    struct pawl_bytes new = after != nullptr ? after->value : pawl_text("");
     const struct ctl_field fields[] = {
-        {"prev_kv", NULL, CTL_RECORD(before, ctl_kv)},
-        {"kv", NULL, CTL_RECORD(after, ctl_kv)},
+        {"prev_kv", nullptr, CTL_RECORD(before, ctl_kv)},
+        {"kv", nullptr, CTL_RECORD(after, ctl_kv)},
         {},
     };
 
     if (!ctl_is_human_readable(p->options)) {
-        ctl_record(p, fields, NULL);
+        ctl_record(p, fields, nullptr);
     } else if (ctl_has_lines(old, new)) {
         print_name(p->out, "--- ", before);
         print_name(p->out, "+++ ", after);
@@ -259,12 +259,12 @@ void ctl_sync_record(struct ctl_printer *p, const struct ctl_sync_result *r,
 {
     const struct ctl_field fields[] = {
         {CTL_HEADER(r)},
-        {"from", NULL, CTL_NUMBER(r->read_revision)},
-        {"to", NULL, CTL_NUMBER(p->options->to.revision)},
-        {"put", NULL, CTL_NUMBER(r->put), .json = CTL_ALWAYS},
-        {"deleted", NULL, CTL_NUMBER(r->deleted), .json = CTL_ALWAYS},
-        {"leased", NULL, CTL_NUMBER(r->leased)},
-        {"transactions", NULL, CTL_NUMBER(r->transactions)},
+        {"from", nullptr, CTL_NUMBER(r->read_revision)},
+        {"to", nullptr, CTL_NUMBER(p->options->to.revision)},
+        {"put", nullptr, CTL_NUMBER(r->put), .json = CTL_ALWAYS},
+        {"deleted", nullptr, CTL_NUMBER(r->deleted), .json = CTL_ALWAYS},
+        {"leased", nullptr, CTL_NUMBER(r->leased)},
+        {"transactions", nullptr, CTL_NUMBER(r->transactions)},
         {},
     };
     char *line = mem_printf(

@@ -68,7 +68,7 @@ static bool check_space(struct save *s, uint64_t bytes)
     struct statvfs fs;
     uint64_t free_bytes, spare_bytes;
 
-    if (s->file.path == NULL || fstatvfs(s->file.fd, &fs) != 0 ||
+    if (s->file.path == nullptr || fstatvfs(s->file.fd, &fs) != 0 ||
         fs.f_blocks == 0) {
         return true;
     }
@@ -142,7 +142,7 @@ static bool take(void *context, const ProtobufCMessage *message)
     } else if (m->remaining_bytes == 0) {
         s->state = SAVE_HASH;
     }
-    if (s->options->progress != NULL) {
+    if (s->options->progress != nullptr) {
         s->options->progress(s->options->context, s->bytes, m->remaining_bytes);
     }
     return true;
@@ -171,7 +171,7 @@ static enum pawl_status receive(struct save *s, size_t endpoint)
 
     if ((s->bytes > 0 && (ftruncate(s->file.fd, 0) != 0 ||
                           lseek(s->file.fd, 0, SEEK_SET) != 0)) ||
-        EVP_DigestInit_ex(s->hash, EVP_sha256(), NULL) != 1) {
+        EVP_DigestInit_ex(s->hash, EVP_sha256(), nullptr) != 1) {
         (void)fail(s, PAWL_LIMIT_EXCEEDED,
                    "cannot start saving the snapshot: %s", strerror(errno));
         return s->failed;
@@ -190,7 +190,7 @@ static enum pawl_status receive(struct save *s, size_t endpoint)
  * written to a pipe or a device. */
 static bool can_begin(const struct save *s)
 {
-    return s->failed == PAWL_OK && (s->bytes == 0 || s->file.path != NULL);
+    return s->failed == PAWL_OK && (s->bytes == 0 || s->file.path != nullptr);
 }
 
 /* Tries each endpoint in order: a member may be partitioned from the others, or
@@ -213,7 +213,7 @@ static enum pawl_status receive_from_any(struct save *s)
 static enum pawl_status receive_when_available(struct save *s)
 {
     const int *fd = s->options->cancel_fd;
-    struct pollfd cancel = {.fd = fd != NULL ? *fd : -1, .events = POLLIN};
+    struct pollfd cancel = {.fd = fd != nullptr ? *fd : -1, .events = POLLIN};
     uint64_t deadline_ms = clock_ms() + s->p->call_timeout_ms;
     enum pawl_status status = receive_from_any(s);
 
@@ -232,7 +232,7 @@ enum pawl_status ctl_download(struct pawl *p, const char *path,
                               const struct ctl_download_options *options)
 {
     static const struct ctl_download_options defaults;
-    struct save s = {.p = p, .options = options != NULL ? options : &defaults};
+    struct save s = {.p = p, .options = options != nullptr ? options : &defaults};
     enum pawl_status status;
 
     if (!outfile_open_private(&s.file, path)) {
@@ -250,7 +250,7 @@ enum pawl_status ctl_download(struct pawl *p, const char *path,
                          "cannot write a backup to a terminal");
     }
     s.hash = EVP_MD_CTX_new();
-    ASSERT(s.hash != NULL);
+    ASSERT(s.hash != nullptr);
     /* The space is checked before the request too, because a member records
      * every backup that it has sent as successful. */
     status = check_space(&s, 0) ? receive_when_available(&s) : s.failed;

@@ -29,15 +29,15 @@ static int inherit_fence(struct ctl *ctl)
     int64_t id;
     char *key;
 
-    if (text == NULL || text[0] == '\0') {
+    if (text == nullptr || text[0] == '\0') {
         return CTL_OK;
     }
     key = ctl_keep(ctl, mem_strdup(text));
     cluster = strsep(&key, ":");
     token = strsep(&key, ":");
-    if (key == NULL || !ctl_parse_id(cluster, &id) ||
+    if (key == nullptr || !ctl_parse_id(cluster, &id) ||
         !ctl_parse_int(token, 1, INT64_MAX, &ctl->fence.token)) {
-        return ctl_usage(ctl, NULL,
+        return ctl_usage(ctl, nullptr,
                          VARIABLE " was not set by 'pawlctl lock'; unset it");
     }
     ctl->fence.key = pawl_text(key);
@@ -53,13 +53,13 @@ int ctl_prepare_fence(struct ctl *ctl)
     if (ctl->options.fenced == CTL_YES) {
         const char *text = getenv("PAWL_FENCING_TOKEN");
 
-        if (key != NULL || token != 0) {
+        if (key != nullptr || token != 0) {
             return ctl_usage(
                 ctl, ctl->subcommand,
                 "--fenced cannot be used with --fence-key or --fence-token");
         }
         key = getenv("PAWL_LOCK_KEY");
-        if (key == NULL || text == NULL ||
+        if (key == nullptr || text == nullptr ||
             !ctl_parse_int(text, 1, INT64_MAX, &token)) {
             return ctl_usage(
                 ctl, ctl->subcommand,
@@ -67,12 +67,12 @@ int ctl_prepare_fence(struct ctl *ctl)
                 "are set by 'pawlctl lock NAME -- COMMAND'");
         }
     }
-    if ((key != NULL) != (token != 0)) {
+    if ((key != nullptr) != (token != 0)) {
         return ctl_usage(
             ctl, ctl->subcommand,
             "--fence-key and --fence-token must be given together");
     }
-    if (key != NULL) {
+    if (key != nullptr) {
         ctl->fence = (struct pawl_fence){.key = pawl_text(key), .token = token};
     } else if (ctl->options.fenced != CTL_NO && !ctl->options.as_etcdctl) {
         return inherit_fence(ctl);
@@ -91,7 +91,7 @@ int ctl_confirm_fence(struct ctl *ctl)
     }
     /* Whether the key exists does not matter: the write of a holder that has
      * lost its lock is the very one to fence. */
-    st = pawl_get(ctl->pawl, ctl->fence.key, &o, NULL);
+    st = pawl_get(ctl->pawl, ctl->fence.key, &o, nullptr);
     is_denied =
         st == PAWL_DENIED && ctl_last_cause(ctl->pawl) == CAUSE_PERMISSION;
     if (st != PAWL_OK && !is_denied) {
@@ -106,5 +106,5 @@ int ctl_confirm_fence(struct ctl *ctl)
 
 const struct pawl_fence *ctl_fence(const struct ctl *ctl)
 {
-    return ctl->fence.token != 0 ? &ctl->fence : NULL;
+    return ctl->fence.token != 0 ? &ctl->fence : nullptr;
 }

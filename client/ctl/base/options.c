@@ -96,18 +96,18 @@ static time_t parse_date(const char *text, struct ctl_history_point *point)
 {
     static const char *const formats[] = {"%F %T", "%FT%T", "%F %R", "%FT%R",
                                           "%F"};
-    const char *rest = NULL;
+    const char *rest = nullptr;
     struct tm tm, normal;
     time_t utc;
 
-    for (size_t i = 0; rest == NULL && i < ARRAY_LENGTH(formats); i++) {
+    for (size_t i = 0; rest == nullptr && i < ARRAY_LENGTH(formats); i++) {
         tm = (struct tm){.tm_isdst = -1};
         rest = strptime(text, formats[i], &tm);
     }
     normal = tm;
     utc = timegm(&normal);
     /* Reject a day that does not exist, such as February 30. */
-    if (rest == NULL || normal.tm_mon != tm.tm_mon) {
+    if (rest == nullptr || normal.tm_mon != tm.tm_mon) {
         return -1;
     }
     /* Skip the fraction, because the times of revisions are whole seconds. */
@@ -120,11 +120,11 @@ static time_t parse_date(const char *text, struct ctl_history_point *point)
         return mktime(&tm);
     }
     /* In 2026-01-31-14:05, the end is a time of day rather than a zone. */
-    if (*rest == '-' && memchr(text, ':', (size_t)(rest - text)) == NULL) {
+    if (*rest == '-' && memchr(text, ':', (size_t)(rest - text)) == nullptr) {
         return -1;
     }
     rest = strptime(rest, "%z", &tm);
-    return rest != NULL && *rest == '\0' ? utc - tm.tm_gmtoff : -1;
+    return rest != nullptr && *rest == '\0' ? utc - tm.tm_gmtoff : -1;
 }
 
 bool ctl_parse_history_point(const char *text, struct ctl_history_point *point)
@@ -171,7 +171,7 @@ struct ctl_kind {
 /* Stores the value of the word in text. The field is an int or an enum. */
 static bool parse_word(const struct ctl_kind *k, const char *text, void *field)
 {
-    for (size_t i = 0; k->words[i].name != NULL; i++) {
+    for (size_t i = 0; k->words[i].name != nullptr; i++) {
         if (strcasecmp(k->words[i].name, text) == 0) {
             *(int *)field = k->words[i].value;
             return true;
@@ -285,9 +285,9 @@ static const struct ctl_flag global_flags[] = {
     {"cert", "FILE", &a_text, CTL_FLAG(cert),
      .help = "TLS client certificate, for mTLS"},
     {"key", "FILE", &a_text, CTL_FLAG(key), .help = "private key for --cert"},
-    {"insecure-skip-tls-verify", NULL, &a_switch, CTL_FLAG(skip_verify),
+    {"insecure-skip-tls-verify", nullptr, &a_switch, CTL_FLAG(skip_verify),
      .help = "do not verify server certificates (unsafe)"},
-    {"insecure-transport", NULL, &a_switch, CTL_FLAG(insecure_transport),
+    {"insecure-transport", nullptr, &a_switch, CTL_FLAG(insecure_transport),
      .help = "set to false to use TLS by default (true)"},
     {"user", "NAME[:PASSWORD]", &a_text, CTL_FLAG(user),
      .help = "log in as this user; may prompt for the password"},
@@ -295,46 +295,46 @@ static const struct ctl_flag global_flags[] = {
      .help = "password for --user"},
     {"write-out", "FORMAT", &a_format, CTL_FLAG(format),
      .help = "output: simple, json, table or fields (simple)", .letter = 'w'},
-    {"hex", NULL, &a_switch, CTL_FLAG(hex),
+    {"hex", nullptr, &a_switch, CTL_FLAG(hex),
      .help = "print bytes in hex (IDs with -w json or fields)"},
-    {"help", NULL, &a_switch, CTL_FLAG(help), .help = "print this help",
+    {"help", nullptr, &a_switch, CTL_FLAG(help), .help = "print this help",
      .letter = 'h'},
 };
 
 /* These global flags exist only for scripts that were written for etcdctl, so
  * the help and the completion leave them out. Most tune its gRPC library. */
 static const struct ctl_flag etcdctl_flags[] = {
-    {"debug", NULL, &a_switch, .offset = CTL_FLAG(ignored_switch)},
+    {"debug", nullptr, &a_switch, .offset = CTL_FLAG(ignored_switch)},
     {"keepalive-time", "TIME", &a_wait, .offset = CTL_FLAG(ignored_number)},
     {"keepalive-timeout", "TIME", &a_wait, .offset = CTL_FLAG(ignored_number)},
     {"max-request-bytes", "N", &a_number,
      .offset = CTL_FLAG(max_request_bytes)},
     {"max-recv-bytes", "N", &a_number, .offset = CTL_FLAG(max_recv_bytes)},
-    {"insecure-discovery", NULL, &a_switch,
+    {"insecure-discovery", nullptr, &a_switch,
      .offset = CTL_FLAG(insecure_discovery)},
 };
 
 /* Each subcommand accepts only the flags of this table that its row lists. */
 static const struct ctl_flag subcommand_flags[] = {
-    {"prefix", NULL, &a_switch, CTL_FLAG(prefix),
+    {"prefix", nullptr, &a_switch, CTL_FLAG(prefix),
      .help = "select all keys that begin with KEY"},
-    {"from-key", NULL, &a_switch, CTL_FLAG(from_key),
+    {"from-key", nullptr, &a_switch, CTL_FLAG(from_key),
      .help = "select KEY and all keys after it"},
-    {"range", NULL, &a_switch, CTL_FLAG(range),
+    {"range", nullptr, &a_switch, CTL_FLAG(range),
      .help = "delete all keys from KEY up to END"},
-    {"all-keys", NULL, &a_switch, CTL_FLAG(all_keys),
+    {"all-keys", nullptr, &a_switch, CTL_FLAG(all_keys),
      .help = "allow an empty prefix, which selects all keys"},
-    {"count-only", NULL, &a_switch, CTL_FLAG(count_only),
+    {"count-only", nullptr, &a_switch, CTL_FLAG(count_only),
      .help = "print only the number of keys"},
-    {"keys-only", NULL, &a_switch, CTL_FLAG(keys_only),
+    {"keys-only", nullptr, &a_switch, CTL_FLAG(keys_only),
      .help = "print only the keys"},
-    {"print-value-only", NULL, &a_switch, CTL_FLAG(print_value_only),
+    {"print-value-only", nullptr, &a_switch, CTL_FLAG(print_value_only),
      .help = "print only the values (simple format)"},
-    {"prev-kv", NULL, &a_switch, CTL_FLAG(prev_kv),
+    {"prev-kv", nullptr, &a_switch, CTL_FLAG(prev_kv),
      .help = "print the previous keys and values"},
-    {"ignore-value", NULL, &a_switch, CTL_FLAG(ignore_value),
+    {"ignore-value", nullptr, &a_switch, CTL_FLAG(ignore_value),
      .help = "keep the key's current value"},
-    {"ignore-lease", NULL, &a_switch, CTL_FLAG(ignore_lease),
+    {"ignore-lease", nullptr, &a_switch, CTL_FLAG(ignore_lease),
      .help = "keep the key's current lease"},
     {"consistency", "l|s", &a_consistency, CTL_FLAG(serializable),
      .help = "linearizable (l, the default) or serializable (s)"},
@@ -348,17 +348,17 @@ static const struct ctl_flag subcommand_flags[] = {
      .help = "revision, age (10m, 3d) or '2026-01-31 14:05'"},
     {"to", "WHEN", &a_history_point, CTL_FLAG(to),
      .help = "revision, age (10m, 3d) or '2026-01-31 14:05'"},
-    {"delete", NULL, &a_switch, CTL_FLAG(delete_others),
+    {"delete", nullptr, &a_switch, CTL_FLAG(delete_others),
      .help = "delete all other keys that begin with PREFIX"},
     {"format", "NAME", &a_source, CTL_FLAG(source),
      .help = "format of FILE: pawlctl, consul or etcdctl"},
-    {"allow-empty", NULL, &a_switch, CTL_FLAG(allow_empty),
+    {"allow-empty", nullptr, &a_switch, CTL_FLAG(allow_empty),
      .help = "allow a source without keys, or without values"},
-    {"dry-run", NULL, &a_switch, CTL_FLAG(dry_run),
+    {"dry-run", nullptr, &a_switch, CTL_FLAG(dry_run),
      .help = "print the differences without applying them"},
-    {"exit-code", NULL, &a_switch, CTL_FLAG(exit_code),
+    {"exit-code", nullptr, &a_switch, CTL_FLAG(exit_code),
      .help = "exit with 4 if there are differences"},
-    {"strip-newline", NULL, &a_switch, CTL_FLAG(strip_newline),
+    {"strip-newline", nullptr, &a_switch, CTL_FLAG(strip_newline),
      .help = "remove one final newline from each file in DIR"},
     {"order", "ORDER", &an_order, CTL_FLAG(order),
      .help = "sort order: ascend or descend (ascend)"},
@@ -372,13 +372,13 @@ static const struct ctl_flag subcommand_flags[] = {
      .help = "only keys created at revision N or later"},
     {"max-create-rev", "N", &a_revision, CTL_FLAG(max_create_revision),
      .help = "only keys created at revision N or earlier"},
-    {"stream", NULL, &a_switch, CTL_FLAG(stream),
+    {"stream", nullptr, &a_switch, CTL_FLAG(stream),
      .help = "stream the result in chunks, with no size limit"},
-    {"no-puts", NULL, &a_switch, CTL_FLAG(no_puts),
+    {"no-puts", nullptr, &a_switch, CTL_FLAG(no_puts),
      .help = "filter out put events"},
-    {"no-deletes", NULL, &a_switch, CTL_FLAG(no_deletes),
+    {"no-deletes", nullptr, &a_switch, CTL_FLAG(no_deletes),
      .help = "filter out delete events"},
-    {"progress-notify", NULL, &a_switch, CTL_FLAG(progress_notify),
+    {"progress-notify", nullptr, &a_switch, CTL_FLAG(progress_notify),
      .help = "also print periodic progress notifications"},
     {"lease", "ID", &a_lease, CTL_FLAG(lease),
      .help = "ID of the lease to attach the key to, in hex"},
@@ -388,17 +388,17 @@ static const struct ctl_flag subcommand_flags[] = {
      .help = "write only while the lock with this key is held"},
     {"fence-token", "N", &a_token, CTL_FLAG(fence_token),
      .help = "fencing token for --fence-key"},
-    {"fenced", NULL, &a_choice, CTL_FLAG(fenced),
+    {"fenced", nullptr, &a_choice, CTL_FLAG(fenced),
      .help = "require the lock's token; false: write without it"},
     {"ttl", "TIME", &a_ttl, CTL_FLAG(ttl_s),
      .help = "TTL of the lease for the lock or key (10s)"},
     {"timeout", "TIME", &a_wait, CTL_FLAG(wait_ms),
      .help = "how long to wait for the lock (no limit)"},
-    {"try", NULL, &a_switch, CTL_FLAG(try_only),
+    {"try", nullptr, &a_switch, CTL_FLAG(try_only),
      .help = "fail immediately if another client holds the lock"},
     {"owner", "TEXT", &a_text, CTL_FLAG(owner),
      .help = "description of the holder (USER@HOST, pid N)"},
-    {"shared", NULL, &a_switch, CTL_FLAG(shared),
+    {"shared", nullptr, &a_switch, CTL_FLAG(shared),
      .help = "acquire a shared (read) lock"},
     {"permits", "N", &a_count, CTL_FLAG(permits),
      .help = "acquire a semaphore with N permits (1)"},
@@ -406,24 +406,24 @@ static const struct ctl_flag subcommand_flags[] = {
      .help = "how long an expired lock stays unavailable (none)"},
     {"once-per", "TIME", &a_ttl, CTL_FLAG(period_s),
      .help = "skip COMMAND if it has succeeded in this period"},
-    {"leave-daemons", NULL, &a_switch, CTL_FLAG(leave_daemons),
+    {"leave-daemons", nullptr, &a_switch, CTL_FLAG(leave_daemons),
      .help = "release the lock as soon as COMMAND itself exits"},
     {"reason", "TEXT", &a_text, CTL_FLAG(reason),
      .help = "reason for breaking the lock, shown to the holder"},
-    {"quiet", NULL, &a_switch, CTL_FLAG(quiet),
+    {"quiet", nullptr, &a_switch, CTL_FLAG(quiet),
      .help = "do not print messages while waiting", .letter = 'q'},
-    {"listen", NULL, &a_switch, CTL_FLAG(listen),
+    {"listen", nullptr, &a_switch, CTL_FLAG(listen),
      .help = "observe the election instead of campaigning", .letter = 'l'},
-    {"once", NULL, &a_switch, CTL_FLAG(once), .help = "run once, then exit"},
-    {"interactive", NULL, &a_switch, CTL_FLAG(interactive),
+    {"once", nullptr, &a_switch, CTL_FLAG(once), .help = "run once, then exit"},
+    {"interactive", nullptr, &a_switch, CTL_FLAG(interactive),
      .help = "prompt for the comparisons and requests", .letter = 'i'},
-    {"keys", NULL, &a_switch, CTL_FLAG(keys),
+    {"keys", nullptr, &a_switch, CTL_FLAG(keys),
      .help = "print the keys that are attached to the lease"},
-    {"cluster", NULL, &a_switch, CTL_FLAG(cluster),
+    {"cluster", nullptr, &a_switch, CTL_FLAG(cluster),
      .help = "use all cluster members, not only --endpoints"},
-    {"cluster", NULL, &a_switch, CTL_FLAG(trusts_members),
+    {"cluster", nullptr, &a_switch, CTL_FLAG(trusts_members),
      .help = "send the password to unverified members too"},
-    {"stale", NULL, &a_switch, CTL_FLAG(stale),
+    {"stale", nullptr, &a_switch, CTL_FLAG(stale),
      .help = "save without a quorum; may miss recent writes"},
     {"keep", "N", &a_count, CTL_FLAG(keep),
      .help = "save into DIR, and keep the newest N backups"},
@@ -439,9 +439,9 @@ static const struct ctl_flag subcommand_flags[] = {
      .help = "peer URLs of this member"},
     {"bump-revision", "N", &a_number, CTL_FLAG(bump),
      .help = "raise the revision by at least N"},
-    {"mark-compacted", NULL, &a_switch, CTL_FLAG(mark_compacted),
+    {"mark-compacted", nullptr, &a_switch, CTL_FLAG(mark_compacted),
      .help = "ignored; older revisions are always compacted"},
-    {"skip-hash-check", NULL, &a_switch, CTL_FLAG(skip_hash_check),
+    {"skip-hash-check", nullptr, &a_switch, CTL_FLAG(skip_hash_check),
      .help = "ignored; a checksum is verified if there is one"},
     {"wal-dir", "DIR", &a_text, CTL_FLAG(wal_dir),
      .help = "ignored; the log is in the data directory"},
@@ -449,29 +449,29 @@ static const struct ctl_flag subcommand_flags[] = {
      .help = "ignored; for compatibility with etcdutl"},
     {"timeout", "TIME", &a_wait, CTL_FLAG(file_lock_ms),
      .help = "ignored; for compatibility with etcdutl"},
-    {"physical", NULL, &a_switch, CTL_FLAG(physical),
+    {"physical", nullptr, &a_switch, CTL_FLAG(physical),
      .help = "wait until the revisions are removed from disk"},
     {"peer-urls", "URLS", &a_text, CTL_FLAG(peer_urls),
      .help = "peer URLs of the member: http://host:port,..."},
-    {"learner", NULL, &a_switch, CTL_FLAG(learner),
+    {"learner", nullptr, &a_switch, CTL_FLAG(learner),
      .help = "add the member as a non-voting learner"},
-    {"auto-promote", NULL, &a_switch, CTL_FLAG(auto_promote),
+    {"auto-promote", nullptr, &a_switch, CTL_FLAG(auto_promote),
      .help = "with --learner: promote it once it has caught up"},
     {"days", "N", &a_period, CTL_FLAG(days),
      .help = "validity in days (365; 3650 for a CA)"},
     {"out", "NAME", &a_text, CTL_FLAG(out),
      .help = "create NAME.crt and NAME.key"},
-    {"interactive", NULL, &a_switch, CTL_FLAG(ask),
+    {"interactive", nullptr, &a_switch, CTL_FLAG(ask),
      .help = "ask for the password twice, to confirm it (true)"},
     {"new-user-password", "PASSWORD", &a_text, CTL_FLAG(new_password),
      .help = "password for the new user"},
-    {"no-password", NULL, &a_switch, CTL_FLAG(no_password),
+    {"no-password", nullptr, &a_switch, CTL_FLAG(no_password),
      .help = "create a user for certificate authentication only"},
-    {"if-not-exists", NULL, &a_switch, CTL_FLAG(if_not_exists),
+    {"if-not-exists", nullptr, &a_switch, CTL_FLAG(if_not_exists),
      .help = "do nothing if the name already exists"},
     {"deployed", "FILE", &a_text, CTL_FLAG(deployed),
      .help = "need no quorum if FILE is missing or contains N"},
-    {"detail", NULL, &a_switch, CTL_FLAG(detail),
+    {"detail", nullptr, &a_switch, CTL_FLAG(detail),
      .help = "also print each role's permissions"},
 };
 
@@ -489,7 +489,7 @@ static size_t select_flags(const size_t *list, bool is_global,
     for (; is_global && n < ARRAY_LENGTH(global_flags); n++) {
         flags[n] = &global_flags[n];
     }
-    for (; list != NULL && *list != 0; list++) {
+    for (; list != nullptr && *list != 0; list++) {
         size_t i = 0;
 
         while (subcommand_flags[i].offset != *list) {
@@ -523,14 +523,14 @@ static const struct ctl_flag *find_flag(const char *name)
             }
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 bool ctl_set_flag(struct ctl_options *o, const char *name, const char *value)
 {
     const struct ctl_flag *f = find_flag(name);
 
-    ASSERT(f != NULL);
+    ASSERT(f != nullptr);
     return parse_value(f->kind, value, (char *)o + f->offset);
 }
 
@@ -538,13 +538,13 @@ bool ctl_flag_needs_value(const char *word)
 {
     const struct ctl_flag *f = find_flag(word + strspn(word, "-"));
 
-    return f != NULL && f->argument != NULL;
+    return f != nullptr && f->argument != nullptr;
 }
 
 void ctl_flags_help(FILE *out, const size_t *list)
 {
     const struct ctl_flag *flags[N_FLAGS];
-    size_t n = select_flags(list, list == NULL, flags);
+    size_t n = select_flags(list, list == nullptr, flags);
 
     for (size_t i = 0; i < n; i++) {
         const struct ctl_flag *f = flags[i];
@@ -553,8 +553,8 @@ void ctl_flags_help(FILE *out, const size_t *list)
 
         snprintf(left, sizeof(left), "%3s --%s%s%s",
                  f->letter != 0 ? letter : "", f->name,
-                 f->argument != NULL ? "=" : "",
-                 f->argument != NULL ? f->argument : "");
+                 f->argument != nullptr ? "=" : "",
+                 f->argument != nullptr ? f->argument : "");
         fprintf(out, "  %-28s %s\n", left, f->help);
     }
 }
@@ -563,7 +563,7 @@ const struct ctl_flag *ctl_flag_at(const size_t *list, size_t i)
 {
     const struct ctl_flag *flags[N_FLAGS];
 
-    return i < select_flags(list, true, flags) ? flags[i] : NULL;
+    return i < select_flags(list, true, flags) ? flags[i] : nullptr;
 }
 
 const char *ctl_flag_word(const struct ctl_flag *f, size_t i)
@@ -580,7 +580,7 @@ static const char *look_up(const char *name)
 {
     const char *value = getenv(name);
 
-    return value != NULL && value[0] != '\0' ? value : NULL;
+    return value != nullptr && value[0] != '\0' ? value : nullptr;
 }
 
 /* Returns the value of PAWLCTL_name, or else of ETCDCTL_name, or NULL. */
@@ -589,7 +589,7 @@ static const char *variable(const char *name)
     char full[VARIABLE_NAME_BYTES];
 
     snprintf(full, sizeof(full), "PAWLCTL_%s", name);
-    if (look_up(full) == NULL) {
+    if (look_up(full) == nullptr) {
         snprintf(full, sizeof(full), "ETCDCTL_%s", name);
     }
     return look_up(full);
@@ -601,7 +601,7 @@ static bool variable_is_true(const char *name, bool if_unset)
 {
     const char *text = variable(name);
 
-    if (text == NULL) {
+    if (text == nullptr) {
         return if_unset;
     }
     return strcasecmp(text, "true") == 0 || strcmp(text, "1") == 0;
@@ -632,13 +632,13 @@ const char *ctl_options_conflict(const struct ctl_options *o)
 {
     bool has_endpoints_flag = o->endpoints != variable("ENDPOINTS");
 
-    if (o->discovery_srv != NULL && has_endpoints_flag) {
+    if (o->discovery_srv != nullptr && has_endpoints_flag) {
         return "--discovery-srv cannot be used with --endpoints";
     }
-    if (o->discovery_srv == NULL && o->discovery_srv_name != NULL) {
+    if (o->discovery_srv == nullptr && o->discovery_srv_name != nullptr) {
         return "--discovery-srv-name requires --discovery-srv";
     }
-    return NULL;
+    return nullptr;
 }
 
 const char *ctl_conflicting_variable(const struct ctl_options *o)
@@ -647,15 +647,15 @@ const char *ctl_conflicting_variable(const struct ctl_options *o)
     const char *etcd = look_up("ETCDCTL_ENDPOINTS");
     const char *domain = look_up("ETCDCTL_DISCOVERY_SRV");
     /* A value from the command line does not point into the environment. */
-    bool has_srv_flag = o->discovery_srv != NULL && o->discovery_srv != domain;
+    bool has_srv_flag = o->discovery_srv != nullptr && o->discovery_srv != domain;
 
-    if (own == NULL || o->endpoints != own || has_srv_flag) {
-        return NULL;
+    if (own == nullptr || o->endpoints != own || has_srv_flag) {
+        return nullptr;
     }
-    if (etcd != NULL && strcmp(own, etcd) != 0) {
+    if (etcd != nullptr && strcmp(own, etcd) != 0) {
         return "ETCDCTL_ENDPOINTS";
     }
-    return domain != NULL ? "ETCDCTL_DISCOVERY_SRV" : NULL;
+    return domain != nullptr ? "ETCDCTL_DISCOVERY_SRV" : nullptr;
 }
 
 bool ctl_is_human_readable(const struct ctl_options *o)
@@ -684,12 +684,12 @@ static void make_paths_absolute(void)
     static const char *const names[] = {"PAWLCTL_CACERT", "ETCDCTL_CACERT",
                                         "PAWLCTL_CERT",   "ETCDCTL_CERT",
                                         "PAWLCTL_KEY",    "ETCDCTL_KEY"};
-    char *directory = getcwd(NULL, 0);
+    char *directory = getcwd(nullptr, 0);
 
-    for (size_t i = 0; directory != NULL && i < ARRAY_LENGTH(names); i++) {
+    for (size_t i = 0; directory != nullptr && i < ARRAY_LENGTH(names); i++) {
         const char *path = look_up(names[i]);
 
-        if (path != NULL && path[0] != '/') {
+        if (path != nullptr && path[0] != '/') {
             char *absolute = mem_printf("%s/%s", directory, path);
 
             setenv(names[i], absolute, 1);
@@ -727,7 +727,7 @@ void ctl_export_options(const struct ctl_options *o)
 
 const char *ctl_nearest(const char *word, const char *const *words, size_t n)
 {
-    const char *nearest = NULL;
+    const char *nearest = nullptr;
     /* A similar word must have a smaller edit distance than this. */
     size_t best = strlen(word) > 3 ? 3 : strlen(word);
 
@@ -747,17 +747,17 @@ static char *unknown_flag(const char *word, const struct option *options,
                           bool is_before_subcommand)
 {
     size_t size = strcspn(word + 2, "="), n = 0;
-    const char *names[N_FLAGS], *nearest = NULL;
+    const char *names[N_FLAGS], *nearest = nullptr;
     char name[WORD_MAX + 1];
 
-    for (; options[n].name != NULL; n++) {
+    for (; options[n].name != nullptr; n++) {
         names[n] = options[n].name;
     }
     if (strncmp(word, "--", 2) == 0 && size <= WORD_MAX) {
         snprintf(name, sizeof(name), "%.*s", (int)size, word + 2);
         nearest = ctl_nearest(name, names, n);
     }
-    if (nearest != NULL) {
+    if (nearest != nullptr) {
         return mem_printf("unknown flag --%s; did you mean --%s?", name,
                           nearest);
     }
@@ -798,7 +798,7 @@ char *ctl_parse_flags(struct ctl_options *o, const size_t *list, bool is_global,
     char letters[2 * N_FLAGS + 3];
     /* '+' stops at the first argument; ':' distinguishes a missing value from
      * an unknown flag. */
-    char *end = stpcpy(letters, list == NULL ? "+:" : ":");
+    char *end = stpcpy(letters, list == nullptr ? "+:" : ":");
     int got;
 
     for (size_t i = 0; is_global && i < ARRAY_LENGTH(etcdctl_flags); i++) {
@@ -810,19 +810,19 @@ char *ctl_parse_flags(struct ctl_options *o, const size_t *list, bool is_global,
         options[i] = (struct option){
             .name = f->name,
             .has_arg =
-                f->argument != NULL ? required_argument : optional_argument,
+                f->argument != nullptr ? required_argument : optional_argument,
             .val = f->letter != 0 ? f->letter : FIRST_LONG_FLAG + (int)i,
         };
         if (f->letter != 0) {
             *end++ = f->letter;
-            end = stpcpy(end, f->argument != NULL ? ":" : "");
+            end = stpcpy(end, f->argument != nullptr ? ":" : "");
         }
     }
     optind = 0; /* 0 makes glibc restart its parser */
     while ((got = longopt_next(argc, argv, letters, options)) != -1) {
         const char letter[] = {'-', (char)optopt, '\0'};
         /* Only a switch can be given without a value. */
-        const char *value = optarg != NULL ? optarg : "true";
+        const char *value = optarg != nullptr ? optarg : "true";
         const struct ctl_flag *f;
         size_t i = 0;
 
@@ -832,7 +832,7 @@ char *ctl_parse_flags(struct ctl_options *o, const size_t *list, bool is_global,
          */
         if (got == '?') {
             return unknown_flag(optopt != 0 ? letter : argv[optind - 1],
-                                options, list == NULL);
+                                options, list == nullptr);
         }
         if (got == ':') {
             return mem_printf("%s requires a value", argv[optind - 1]);
@@ -842,7 +842,7 @@ char *ctl_parse_flags(struct ctl_options *o, const size_t *list, bool is_global,
         }
         ASSERT(i < n);
         f = flags[i];
-        if (o->txn_flags != NULL && !is_listed(o->txn_flags, f)) {
+        if (o->txn_flags != nullptr && !is_listed(o->txn_flags, f)) {
             return mem_printf("--%s cannot be used in a transaction", f->name);
         }
         if (f->letter != 0 && value[0] == '=') {
@@ -858,5 +858,5 @@ char *ctl_parse_flags(struct ctl_options *o, const size_t *list, bool is_global,
         }
     }
     *rest = optind;
-    return NULL;
+    return nullptr;
 }

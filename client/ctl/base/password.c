@@ -21,7 +21,7 @@ static char *value_of(const char *flag, const char *before, char *word)
     if (strncmp(word, flag, n) == 0 && word[n] == '=') {
         return word + n + 1;
     }
-    return strcmp(before, flag) == 0 ? word : NULL;
+    return strcmp(before, flag) == 0 ? word : nullptr;
 }
 
 /* Returns the part of word that may be a password, or NULL. */
@@ -30,12 +30,12 @@ static char *password_in(const char *before, char *word, bool adds_user)
     char *password = value_of("--password", before, word);
     char *user = value_of("--user", before, word);
 
-    if (password == NULL) {
+    if (password == nullptr) {
         password = value_of("--new-user-password", before, word);
     }
-    if (password == NULL && (user != NULL || adds_user)) {
+    if (password == nullptr && (user != nullptr || adds_user)) {
         password = strchr(word, ':');
-        return password != NULL ? password + 1 : NULL;
+        return password != nullptr ? password + 1 : nullptr;
     }
     return password;
 }
@@ -53,7 +53,7 @@ char **ctl_hide_passwords(int argc, char **argv)
 
         copy[i] = mem_strdup(argv[i]);
         adds_user |= strcmp(before, "user") == 0 && strcmp(copy[i], "add") == 0;
-        if (password != NULL) {
+        if (password != nullptr) {
             memset(password, 'x', strlen(password));
         }
     }
@@ -64,7 +64,7 @@ char *ctl_read_password(struct ctl *ctl, const char *prompt, bool *is_whole)
 {
     struct termios before, no_echo;
     bool is_terminal = tcgetattr(STDIN_FILENO, &before) == 0;
-    char *line = NULL;
+    char *line = nullptr;
     size_t capacity = 0, end;
     ssize_t size;
 
@@ -83,7 +83,7 @@ char *ctl_read_password(struct ctl *ctl, const char *prompt, bool *is_whole)
     }
     ctl_keep(ctl, line);
     if (size < 0) {
-        return NULL;
+        return nullptr;
     }
     end = strcspn(line, "\r\n");
     *is_whole = end + strspn(line + end, "\r\n") == (size_t)size;
@@ -93,7 +93,7 @@ char *ctl_read_password(struct ctl *ctl, const char *prompt, bool *is_whole)
 
 bool ctl_was_given_tls(const struct ctl *ctl)
 {
-    for (char **given = ctl->given_endpoints; *given != NULL; given++) {
+    for (char **given = ctl->given_endpoints; *given != nullptr; given++) {
         if (url_uses_tls(*given)) {
             return true;
         }
@@ -106,14 +106,14 @@ bool ctl_may_send_password(const struct ctl *ctl, const char *url)
     const struct ctl_options *o = &ctl->options;
     bool has_tls = url_uses_tls(url);
 
-    if (ctl->password == NULL || (has_tls && !o->skip_verify)) {
+    if (ctl->password == nullptr || (has_tls && !o->skip_verify)) {
         return true;
     }
     if ((o->cluster || o->trusts_members) &&
         (has_tls || !ctl_was_given_tls(ctl) || o->as_etcdctl)) {
         return true;
     }
-    for (char **given = ctl->given_endpoints; *given != NULL; given++) {
+    for (char **given = ctl->given_endpoints; *given != nullptr; given++) {
         if (url_uses_tls(*given) == has_tls &&
             strcmp(ctl_without_scheme(*given), ctl_without_scheme(url)) == 0) {
             return true;

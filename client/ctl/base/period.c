@@ -65,13 +65,13 @@ static void export_period(int64_t period, int64_t period_s)
 static int read_success(struct ctl *ctl, const char *key, const char **text)
 {
     struct pawl_get_result *r;
-    enum pawl_status st = pawl_get(ctl->pawl, pawl_text(key), NULL, &r);
+    enum pawl_status st = pawl_get(ctl->pawl, pawl_text(key), nullptr, &r);
 
     if (st != PAWL_OK) {
         return ctl_fail(ctl, st);
     }
     ctl_defer(ctl, pawl_free, r);
-    *text = r->n_kvs > 0 ? r->kvs[0].value.data : NULL;
+    *text = r->n_kvs > 0 ? r->kvs[0].value.data : nullptr;
     return CTL_OK;
 }
 
@@ -85,7 +85,7 @@ static int write_success(struct ctl *ctl, const struct pawl_hold *hold,
     const struct pawl_put_options options = {.fence = &fence};
     enum pawl_status st =
         pawl_put(ctl->pawl, pawl_text(key), pawl_text(start_text(ctl, start)),
-                 &options, NULL);
+                 &options, nullptr);
 
     if (st != PAWL_OK) {
         ctl_error(ctl,
@@ -121,7 +121,7 @@ int ctl_period_run_once(struct ctl *ctl, const struct pawl_hold *hold,
 {
     const int64_t period_s = ctl->options.period_s;
     const char *key = ctl_keep(ctl, mem_printf("%s/succeeded", name));
-    const char *text = NULL;
+    const char *text = nullptr;
     struct tm start, last = {};
     int64_t period, periods_ahead;
     int code = read_success(ctl, key, &text);
@@ -129,7 +129,7 @@ int ctl_period_run_once(struct ctl *ctl, const struct pawl_hold *hold,
     if (code != CTL_OK) {
         return code;
     }
-    if (text != NULL && strptime(text, START_FORMAT, &last) == NULL) {
+    if (text != nullptr && strptime(text, START_FORMAT, &last) == nullptr) {
         return ctl_error(ctl,
                          "the command was not run: the key '%s' does not "
                          "contain a valid timestamp; delete the key",
@@ -140,7 +140,7 @@ int ctl_period_run_once(struct ctl *ctl, const struct pawl_hold *hold,
     period = period_of(start, period_s);
     /* periods_ahead is 0 if the last success was in this period, and 1 if it
      * was in the next one, according to a clock that is slightly ahead. */
-    periods_ahead = text != NULL ? period_of(last, period_s) - period : -1;
+    periods_ahead = text != nullptr ? period_of(last, period_s) - period : -1;
     /* One wrong clock must not stop the job silently for years. */
     if (periods_ahead > 1) {
         return ctl_error(ctl,

@@ -25,7 +25,7 @@ FILE *ctl_memstream(char **text, size_t *size)
 {
     FILE *f = open_memstream(text, size);
 
-    ASSERT(f != NULL); /* fails only without memory */
+    ASSERT(f != nullptr); /* fails only without memory */
     return f;
 }
 
@@ -167,7 +167,7 @@ static void print_bytes(struct ctl_printer *p, const struct ctl_field *f)
     const unsigned char *data = f->bytes.data;
 
     if (f->type == CTL_TYPE_BYTES && p->format == CTL_SIMPLE &&
-        p->options != NULL && p->options->hex) {
+        p->options != nullptr && p->options->hex) {
         print_hex(p->out, data, f->bytes.size);
     } else if (needs_escaping(p, f)) {
         ctl_print_escaped(p->out, f->bytes);
@@ -185,14 +185,14 @@ static struct ctl_field item_of(const struct ctl_field *list, size_t i)
 
     switch (list->type) {
     case CTL_TYPE_TEXTS:
-        return (struct ctl_field){NULL, NULL, CTL_TEXT(texts[i])};
+        return (struct ctl_field){nullptr, nullptr, CTL_TEXT(texts[i])};
     case CTL_TYPE_KEYS:
-        return (struct ctl_field){NULL, NULL, CTL_BYTES(keys[i])};
+        return (struct ctl_field){nullptr, nullptr, CTL_BYTES(keys[i])};
     default:
         ASSERT(list->type == CTL_TYPE_LIST);
         records = list->item_size > 0 ? records + i * list->item_size
                                       : ((const void *const *)list->items)[i];
-        return (struct ctl_field){NULL, NULL,
+        return (struct ctl_field){nullptr, nullptr,
                                   CTL_RECORD(records, list->describe)};
     }
 }
@@ -206,7 +206,7 @@ const char *ctl_time_text(char text[CTL_TIME_BYTES], int64_t time_s,
 
     text[0] = '\0';
     if (time_s == 0 ||
-        (is_local ? localtime_r : gmtime_r)(&(time_t){time_s}, &tm) == NULL) {
+        (is_local ? localtime_r : gmtime_r)(&(time_t){time_s}, &tm) == nullptr) {
         return text;
     }
     n = strftime(text, CTL_TIME_BYTES, "%FT%T", &tm);
@@ -279,7 +279,7 @@ static void print_value(struct ctl_printer *p, const struct ctl_field *f)
         }
         break;
     case CTL_TYPE_RECORD:
-        if (f->items != NULL) {
+        if (f->items != nullptr) {
             f->describe(p, f->items);
         }
         break;
@@ -289,9 +289,9 @@ static void print_value(struct ctl_printer *p, const struct ctl_field *f)
         for (size_t i = 0; i < f->n; i++) {
             struct ctl_field item = item_of(f, i);
 
-            fputs(i > 0 && f->separator != NULL ? f->separator : "", p->out);
+            fputs(i > 0 && f->separator != nullptr ? f->separator : "", p->out);
             print_value(p, &item);
-            fputs(f->suffix != NULL ? f->suffix : "", p->out);
+            fputs(f->suffix != nullptr ? f->suffix : "", p->out);
         }
         break;
     }
@@ -323,7 +323,7 @@ void ctl_json_text(FILE *out, struct pawl_bytes b)
 {
     struct json_object *s = json_object_new_string_len(b.data, (int)b.size);
 
-    ASSERT(s != NULL); /* fails only without memory */
+    ASSERT(s != nullptr); /* fails only without memory */
     fputs(json_object_to_json_string_ext(s, JSON_C_TO_STRING_NOSLASHESCAPE),
           out);
     json_object_put(s);
@@ -341,9 +341,9 @@ void ctl_json_base64(FILE *out, struct pawl_bytes b)
 static bool is_in_json(const struct ctl_field *f)
 {
     bool is_empty =
-        f->number == 0 && f->bytes.size == 0 && f->n == 0 && f->fields == NULL;
+        f->number == 0 && f->bytes.size == 0 && f->n == 0 && f->fields == nullptr;
 
-    return f->name != NULL && f->json != CTL_NEVER &&
+    return f->name != nullptr && f->json != CTL_NEVER &&
            (f->json == CTL_ALWAYS || !is_empty);
 }
 
@@ -454,7 +454,7 @@ void ctl_print_quoted(FILE *out, struct pawl_bytes b)
         const char *found = memchr(special, data[i], sizeof(special) - 1);
 
         n = run_size(data + i, b.size - i);
-        if (found != NULL) {
+        if (found != nullptr) {
             fprintf(out, "\\%c", names[found - special]);
         } else if (n == 0) {
             print_hex(out, (const unsigned char *)data + i, 1);
@@ -482,7 +482,7 @@ static void print_line(struct ctl_printer *p, const char *name,
 static void print_lines(struct ctl_printer *p, const struct ctl_field *f)
 {
     for (; f->type != CTL_TYPE_END; f++) {
-        if (f->name == NULL || f->json == CTL_NEVER) {
+        if (f->name == nullptr || f->json == CTL_NEVER) {
             continue;
         }
         if (f->type == CTL_TYPE_FIELDS) {
@@ -515,7 +515,7 @@ static void find_columns(const struct ctl_field *f, struct columns *columns)
     for (; f->type != CTL_TYPE_END; f++) {
         if (f->type == CTL_TYPE_FIELDS) {
             find_columns(f->fields, columns);
-        } else if (f->column != NULL) {
+        } else if (f->column != nullptr) {
             ASSERT(columns->n < COLUMNS_MAX);
             columns->list[columns->n++] = f;
         }
@@ -526,7 +526,7 @@ static struct libscols_table *table_new(const struct columns *columns)
 {
     struct libscols_table *t = scols_new_table();
 
-    ASSERT(t != NULL);                   /* fails only without memory */
+    ASSERT(t != nullptr);                   /* fails only without memory */
     scols_table_enable_noencoding(t, 1); /* cell_text() escapes the text */
     for (size_t i = 0; i < columns->n; i++) {
         const struct ctl_field *f = columns->list[i];
@@ -535,7 +535,7 @@ static struct libscols_table *table_new(const struct columns *columns)
             f->type == CTL_TYPE_SIZE || f->type == CTL_TYPE_DURATION;
 
         if (scols_table_new_column(t, f->column, 0,
-                                   is_amount ? SCOLS_FL_RIGHT : 0) == NULL) {
+                                   is_amount ? SCOLS_FL_RIGHT : 0) == nullptr) {
             abort();
         }
     }
@@ -570,7 +570,7 @@ static char *cell_text(const struct ctl_field *f)
  */
 static char *fit_to_locale(char *text)
 {
-    bool is_decodable = mbstowcs(NULL, text, 0) != (size_t)-1 && MB_CUR_MAX > 1;
+    bool is_decodable = mbstowcs(nullptr, text, 0) != (size_t)-1 && MB_CUR_MAX > 1;
     char *ascii;
     size_t size;
     FILE *out;
@@ -591,14 +591,14 @@ static void add_row(struct ctl_printer *p, const struct columns *columns)
 {
     struct libscols_line *row;
 
-    if (p->table == NULL) {
+    if (p->table == nullptr) {
         /* This changes nothing if the system lacks that locale. */
         p->locale_before =
             uselocale(newlocale(LC_CTYPE_MASK, "C.UTF-8", (locale_t)0));
         p->table = table_new(columns);
     }
     ASSERT(scols_table_get_ncols(p->table) == columns->n);
-    row = scols_table_new_line(p->table, NULL);
+    row = scols_table_new_line(p->table, nullptr);
     for (size_t i = 0; i < columns->n; i++) {
         char *text = fit_to_locale(cell_text(columns->list[i]));
 
@@ -656,7 +656,7 @@ static void flush_table(struct ctl_printer *p)
 {
     locale_t utf8;
 
-    if (p->table == NULL) {
+    if (p->table == nullptr) {
         return;
     }
     scols_table_set_stream(p->table, p->out);
@@ -670,14 +670,14 @@ static void flush_table(struct ctl_printer *p)
         freelocale(utf8);
     }
     scols_unref_table(p->table);
-    p->table = NULL;
+    p->table = nullptr;
 }
 
 /* ---- text ---------------------------------------------------------------- */
 
 static bool is_word(const char *name, const char *word, size_t size)
 {
-    return name != NULL && strncmp(name, word, size) == 0 && name[size] == '\0';
+    return name != nullptr && strncmp(name, word, size) == 0 && name[size] == '\0';
 }
 
 static void print_text(struct ctl_printer *p, const struct ctl_field *fields,
@@ -716,12 +716,12 @@ void ctl_record(struct ctl_printer *p, const struct ctl_field *fields,
 
     find_columns(fields, &columns);
     if (p->format == CTL_JSON) {
-        json_value(p, &(struct ctl_field){NULL, NULL, CTL_FIELDS(fields)});
+        json_value(p, &(struct ctl_field){nullptr, nullptr, CTL_FIELDS(fields)});
     } else if (p->format == CTL_FIELD_LINES) {
         print_lines(p, fields);
     } else if (p->format == CTL_TABLE && columns.n > 0) {
         add_row(p, &columns);
-    } else if (text != NULL) {
+    } else if (text != nullptr) {
         print_text(p, fields, text);
     } else {
         for (size_t i = 0; i < columns.n; i++) {
@@ -780,15 +780,15 @@ static struct ctl_field field_of(const void *message,
         if (d->label != PROTOBUF_C_LABEL_REPEATED) {
             f.type = CTL_TYPE_RECORD;
             f.items = AT(void *, d->offset);
-            f.n = f.items != NULL;
+            f.n = f.items != nullptr;
         }
         return f;
     case PROTOBUF_C_TYPE_STRING:
         return d->label == PROTOBUF_C_LABEL_REPEATED
-                   ? (struct ctl_field){d->name, NULL,
-                                        CTL_TEXTS(f.items, f.n, NULL),
+                   ? (struct ctl_field){d->name, nullptr,
+                                        CTL_TEXTS(f.items, f.n, nullptr),
                                         .suffix = "\n"}
-                   : (struct ctl_field){d->name, NULL,
+                   : (struct ctl_field){d->name, nullptr,
                                         CTL_TEXT(AT(char *, d->offset))};
     case PROTOBUF_C_TYPE_BYTES:
         f.type = CTL_TYPE_BYTES;
@@ -797,10 +797,10 @@ static struct ctl_field field_of(const void *message,
         return f;
     case PROTOBUF_C_TYPE_BOOL:
         return (struct ctl_field){
-            d->name, NULL, CTL_BOOL(AT(protobuf_c_boolean, d->offset) != 0)};
+            d->name, nullptr, CTL_BOOL(AT(protobuf_c_boolean, d->offset) != 0)};
     case PROTOBUF_C_TYPE_ENUM:
     case PROTOBUF_C_TYPE_UINT32:
-        return (struct ctl_field){d->name, NULL,
+        return (struct ctl_field){d->name, nullptr,
                                   CTL_UNSIGNED(AT(uint32_t, d->offset))};
     default:
         ASSERT(d->type == PROTOBUF_C_TYPE_INT64 ||
@@ -819,7 +819,7 @@ struct ctl_field ctl_field_of(const void *message, const char *name)
         protobuf_c_message_descriptor_get_field_by_name(
             ((const ProtobufCMessage *)message)->descriptor, name);
 
-    return d != NULL ? field_of(message, d) : (struct ctl_field){};
+    return d != nullptr ? field_of(message, d) : (struct ctl_field){};
 }
 
 void ctl_message_fields(struct ctl_field fields[CTL_FIELDS_MAX + 1],
@@ -833,15 +833,15 @@ void ctl_message_fields(struct ctl_field fields[CTL_FIELDS_MAX + 1],
     for (size_t i = 0; i < n; i++) {
         fields[i] = field_of(message, &d->fields[i]);
     }
-    for (; more != NULL && more->type != CTL_TYPE_END; more++) {
+    for (; more != nullptr && more->type != CTL_TYPE_END; more++) {
         const ProtobufCFieldDescriptor *same =
-            more->name == NULL
-                ? NULL
+            more->name == nullptr
+                ? nullptr
                 : protobuf_c_message_descriptor_get_field_by_name(d,
                                                                   more->name);
 
         ASSERT(n < CTL_FIELDS_MAX);
-        fields[same != NULL ? (size_t)(same - d->fields) : n++] = *more;
+        fields[same != nullptr ? (size_t)(same - d->fields) : n++] = *more;
     }
     fields[n] = (struct ctl_field){};
 }
@@ -857,5 +857,5 @@ void ctl_message(struct ctl_printer *p, const void *message,
 
 void ctl_plain_message(struct ctl_printer *p, const void *result)
 {
-    ctl_message(p, result, NULL, "");
+    ctl_message(p, result, nullptr, "");
 }

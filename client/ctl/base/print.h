@@ -98,7 +98,7 @@ struct ctl_field {
 #define CTL_FIELDS(x) CTL_TYPE_FIELDS, .fields = (x)
 /* x may be NULL. */
 #define CTL_RECORD(x, function)                                                \
-    CTL_TYPE_RECORD, .items = (x), .n = (x) != NULL, .describe = (function)
+    CTL_TYPE_RECORD, .items = (x), .n = (x) != nullptr, .describe = (function)
 #define CTL_LIST(x, count, function)                                           \
     CTL_TYPE_LIST, .items = (x), .n = (count), .item_size = sizeof(*(x)),      \
                    .describe = (function)

@@ -40,9 +40,9 @@ static const ProtobufCMethodDescriptor *
 find_method(const char *method, const ProtobufCServiceDescriptor **service)
 {
     size_t size = strcspn(method, "/");
-    const ProtobufCMethodDescriptor *found = NULL;
+    const ProtobufCMethodDescriptor *found = nullptr;
 
-    for (size_t i = 0; found == NULL; i++) {
+    for (size_t i = 0; found == nullptr; i++) {
         ASSERT(i < ARRAY_LENGTH(services));
         *service = services[i];
         if (strncmp(services[i]->short_name, method, size) == 0) {
@@ -67,15 +67,15 @@ static enum pawl_status call(struct pawl *p, const size_t *endpoint,
     const ProtobufCServiceDescriptor *service;
     const ProtobufCMethodDescriptor *m = find_method(method, &service);
     char *path = mem_printf("/%s/%s", service->name, m->name);
-    ProtobufCMessage *empty = ctl_request_new(method, (char *[]){NULL});
+    ProtobufCMessage *empty = ctl_request_new(method, (char *[]){nullptr});
     struct request r = {
         .path = path,
-        .message = request != NULL ? request : empty,
+        .message = request != nullptr ? request : empty,
         .response = m->output,
         .retry = RETRY_IF_NOT_APPLIED,
         .has_effect = true,
         .endpoint = endpoint,
-        .attempts_max = endpoint != NULL ? ENDPOINT_ATTEMPTS : 0,
+        .attempts_max = endpoint != nullptr ? ENDPOINT_ATTEMPTS : 0,
         .convert = message_convert,
     };
     enum pawl_status st;
@@ -97,7 +97,7 @@ static enum pawl_status call(struct pawl *p, const size_t *endpoint,
 enum pawl_status ctl_call(struct pawl *p, const char *method,
                           const void *request, void *response)
 {
-    return call(p, NULL, method, request, response);
+    return call(p, nullptr, method, request, response);
 }
 
 enum pawl_status ctl_call_endpoint(struct pawl *p, size_t endpoint,
@@ -114,7 +114,7 @@ ProtobufCMessage *ctl_request_new(const char *method, char *const *words)
     void *m = mem_alloc(1, d->sizeof_message);
 
     protobuf_c_message_init(d, m);
-    for (size_t i = 0; words[i] != NULL; i++) {
+    for (size_t i = 0; words[i] != nullptr; i++) {
         void *field;
 
         ASSERT(i < d->n_fields);
@@ -164,7 +164,7 @@ enum pawl_status ctl_check_health(struct pawl *p)
     enum pawl_status st;
 
     m.key = bytes_to(pawl_text("health"));
-    st = ctl_call_endpoint(p, 0, "KV/Range", &m, NULL);
+    st = ctl_call_endpoint(p, 0, "KV/Range", &m, nullptr);
     /* A member needs a quorum even to deny the read, so that error also shows
      * that the endpoint is healthy. */
     return st == PAWL_DENIED ? pawl_succeed(p) : st;

@@ -32,12 +32,12 @@ static bool is_pawl(const char *path, size_t size)
     if (fd < 0) {
         return false;
     }
-    bytes = mmap(NULL, size, PROT_READ, MAP_PRIVATE, fd, 0);
+    bytes = mmap(nullptr, size, PROT_READ, MAP_PRIVATE, fd, 0);
     close(fd);
     if (bytes == MAP_FAILED) {
         return false;
     }
-    found = memmem(bytes, size, service, strlen(service)) != NULL;
+    found = memmem(bytes, size, service, strlen(service)) != nullptr;
     munmap(bytes, size);
     return found;
 }
@@ -102,11 +102,11 @@ static int find_server_in(struct ctl *ctl, const char *directory, char **path)
  * its path, or returns -1. */
 static int find_server(struct ctl *ctl, char **path)
 {
-    char *self = ctl_keep(ctl, realpath("/proc/self/exe", NULL));
-    int fd = self != NULL ? find_server_in(ctl, dirname(self), path) : -1;
+    char *self = ctl_keep(ctl, realpath("/proc/self/exe", nullptr));
+    int fd = self != nullptr ? find_server_in(ctl, dirname(self), path) : -1;
     const char *list = getenv("PATH");
     size_t n;
-    char **directories = ctl_split(ctl, list != NULL ? list : "", ":", &n);
+    char **directories = ctl_split(ctl, list != nullptr ? list : "", ":", &n);
 
     for (size_t i = 0; fd < 0 && i < n; i++) {
         fd = find_server_in(ctl, directories[i], path);
@@ -120,21 +120,21 @@ static int find_server(struct ctl *ctl, char **path)
  */
 static char **environment_without_settings(struct ctl *ctl)
 {
-    char **kept = NULL;
+    char **kept = nullptr;
     size_t n = 0;
 
-    for (char **v = environ; *v != NULL; v++) {
+    for (char **v = environ; *v != nullptr; v++) {
         if (!text_begins_with(*v, "ETCD_") && !text_begins_with(*v, "PAWL_")) {
             ARRAY_APPEND(kept, n, *v);
         }
     }
-    ARRAY_APPEND(kept, n, NULL);
+    ARRAY_APPEND(kept, n, nullptr);
     return ctl_keep(ctl, kept);
 }
 
 static const char *value_or(const char *value, const char *otherwise)
 {
-    return value != NULL && value[0] != '\0' ? value : otherwise;
+    return value != nullptr && value[0] != '\0' ? value : otherwise;
 }
 
 int ctl_restore(struct ctl *ctl)
@@ -146,13 +146,13 @@ int ctl_restore(struct ctl *ctl)
     const char *flags[][2] = {
         {"restore-from", ctl->arguments[0]},
         {"name", o->name},
-        {"data-dir", value_or(o->data_dir, o->as_etcdctl ? etcd_dir : NULL)},
+        {"data-dir", value_or(o->data_dir, o->as_etcdctl ? etcd_dir : nullptr)},
         {"initial-advertise-peer-urls",
-         o->advertise_urls == NULL && o->as_etcdctl ? "http://localhost:2380"
+         o->advertise_urls == nullptr && o->as_etcdctl ? "http://localhost:2380"
                                                     : o->advertise_urls},
         {"initial-cluster", o->initial_cluster},
-        {"initial-cluster-token", value_or(o->cluster_token, NULL)},
-        {"wal-dir", value_or(o->wal_dir, NULL)},
+        {"initial-cluster-token", value_or(o->cluster_token, nullptr)},
+        {"wal-dir", value_or(o->wal_dir, nullptr)},
         {"bump-revision", ctl_keep(ctl, mem_printf("%" PRId64, o->bump))},
     };
     char *argv[ARRAY_LENGTH(flags) + 2] = {};
@@ -166,10 +166,10 @@ int ctl_restore(struct ctl *ctl)
     }
     for (size_t i = 0; i < ARRAY_LENGTH(flags); i++) {
         /* pawld would use its default for a script's unset variable. */
-        if (flags[i][1] != NULL && flags[i][1][0] == '\0') {
+        if (flags[i][1] != nullptr && flags[i][1][0] == '\0') {
             return ctl_error(ctl, "--%s must not be empty", flags[i][0]);
         }
-        if (flags[i][1] != NULL) {
+        if (flags[i][1] != nullptr) {
             argv[n++] =
                 ctl_keep(ctl, mem_printf("--%s=%s", flags[i][0], flags[i][1]));
         }
@@ -182,9 +182,9 @@ int ctl_restore(struct ctl *ctl)
 /* Returns the last value of a flag, or NULL. */
 static const char *find_flag(char *const *argv, const char *flag)
 {
-    const char *value = NULL;
+    const char *value = nullptr;
 
-    for (; *argv != NULL; argv++) {
+    for (; *argv != nullptr; argv++) {
         if (strcmp(*argv, flag) == 0) {
             value = argv[1];
         } else if (text_begins_with(*argv, flag) &&
@@ -199,7 +199,7 @@ static const char *find_flag(char *const *argv, const char *flag)
 void ctl_restore_mark_failure(const struct ctl *ctl, char *const *argv)
 {
     bool is_restore =
-        ctl->subcommand != NULL
+        ctl->subcommand != nullptr
             ? ctl->subcommand->run == ctl_restore
             : strcmp(value_or(find_flag(argv, "snapshot"), ""), "restore") == 0;
     char *usual =

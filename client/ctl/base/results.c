@@ -14,10 +14,10 @@
  * in etcdctl, and not in an object "header". */
 /* clang-format off */
 #define HEADER_FIELDS(h)                                                       \
-    {"cluster_id", NULL, CTL_MEMBER((h)->cluster_id)},                         \
-    {"member_id", NULL, CTL_MEMBER((h)->member_id)},                           \
-    {"revision", NULL, CTL_NUMBER((h)->revision)},                             \
-    {"raft_term", NULL, CTL_UNSIGNED((h)->raft_term)}
+    {"cluster_id", nullptr, CTL_MEMBER((h)->cluster_id)},                         \
+    {"member_id", nullptr, CTL_MEMBER((h)->member_id)},                           \
+    {"revision", nullptr, CTL_NUMBER((h)->revision)},                             \
+    {"raft_term", nullptr, CTL_UNSIGNED((h)->raft_term)}
 /* clang-format on */
 
 void ctl_header_fields(struct ctl_printer *p, const void *result)
@@ -31,7 +31,7 @@ void ctl_header_fields(struct ctl_printer *p, const void *result)
 void ctl_header_result(struct ctl_printer *p, const void *result)
 {
     const struct ctl_field fields[] = {
-        {"header", NULL, CTL_RECORD(result, ctl_header_fields)}, {}};
+        {"header", nullptr, CTL_RECORD(result, ctl_header_fields)}, {}};
 
     ctl_record(p, fields, "");
 }
@@ -43,11 +43,11 @@ void ctl_kv(struct ctl_printer *p, const void *result)
     const struct pawl_kv *kv = result;
     const struct ctl_field fields[] = {
         {"key", "KEY", CTL_BYTES(kv->key)},
-        {NULL, "VALUE", CTL_BYTES(kv->value), .is_value = true},
+        {nullptr, "VALUE", CTL_BYTES(kv->value), .is_value = true},
         {"create_revision", "CREATE", CTL_NUMBER(kv->create_revision)},
         {"mod_revision", "MOD", CTL_NUMBER(kv->mod_revision)},
         {"version", "VERSION", CTL_NUMBER(kv->version)},
-        {"value", NULL, CTL_BYTES(kv->value)},
+        {"value", nullptr, CTL_BYTES(kv->value)},
         {"lease", "LEASE", CTL_LEASE(kv->lease)},
         {},
     };
@@ -61,9 +61,9 @@ void ctl_get_result(struct ctl_printer *p, const void *result)
     const struct pawl_get_result *r = result;
     const struct ctl_field fields[] = {
         {CTL_HEADER(r)},
-        {"kvs", NULL, CTL_LIST(r->kvs, r->n_kvs, ctl_kv)},
-        {"more", NULL, CTL_BOOL(r->more)},
-        {"count", NULL, CTL_NUMBER(r->count)},
+        {"kvs", nullptr, CTL_LIST(r->kvs, r->n_kvs, ctl_kv)},
+        {"more", nullptr, CTL_BOOL(r->more)},
+        {"count", nullptr, CTL_NUMBER(r->count)},
         {},
     };
 
@@ -75,7 +75,7 @@ void ctl_put_result(struct ctl_printer *p, const void *result)
     const struct pawl_put_result *r = result;
     const struct ctl_field fields[] = {
         {CTL_HEADER(r)},
-        {"prev_kv", NULL, CTL_RECORD(r->prev_kv, ctl_kv)},
+        {"prev_kv", nullptr, CTL_RECORD(r->prev_kv, ctl_kv)},
         {},
     };
 
@@ -87,8 +87,8 @@ void ctl_delete_result(struct ctl_printer *p, const void *result)
     const struct pawl_delete_result *r = result;
     const struct ctl_field fields[] = {
         {CTL_HEADER(r)},
-        {"deleted", NULL, CTL_NUMBER(r->deleted)},
-        {"prev_kvs", NULL, CTL_LIST(r->prev_kvs, r->n_prev_kvs, ctl_kv)},
+        {"deleted", nullptr, CTL_NUMBER(r->deleted)},
+        {"prev_kvs", nullptr, CTL_LIST(r->prev_kvs, r->n_prev_kvs, ctl_kv)},
         {},
     };
 
@@ -100,17 +100,17 @@ static void describe_response(struct ctl_printer *p, const void *result)
     const struct pawl_txn_response *r = result;
     bool as_etcdctl = p->options->as_etcdctl;
     const struct ctl_field one_of[] = {
-        {as_etcdctl ? "response_range" : "ResponseRange", NULL,
+        {as_etcdctl ? "response_range" : "ResponseRange", nullptr,
          CTL_RECORD(r->get, ctl_get_result)},
-        {as_etcdctl ? "response_put" : "ResponsePut", NULL,
+        {as_etcdctl ? "response_put" : "ResponsePut", nullptr,
          CTL_RECORD(r->put, ctl_put_result)},
-        {as_etcdctl ? "response_delete_range" : "ResponseDeleteRange", NULL,
+        {as_etcdctl ? "response_delete_range" : "ResponseDeleteRange", nullptr,
          CTL_RECORD(r->deleted, ctl_delete_result)},
-        {as_etcdctl ? "response_txn" : "ResponseTxn", NULL,
+        {as_etcdctl ? "response_txn" : "ResponseTxn", nullptr,
          CTL_RECORD(r->nested, ctl_txn_result)},
         {},
     };
-    const struct ctl_field fields[] = {{"Response", NULL, CTL_FIELDS(one_of)},
+    const struct ctl_field fields[] = {{"Response", nullptr, CTL_FIELDS(one_of)},
                                        {}};
 
     ctl_record(p, fields, "\n{Response}");
@@ -121,8 +121,8 @@ void ctl_txn_result(struct ctl_printer *p, const void *result)
     const struct pawl_txn_result *r = result;
     const struct ctl_field fields[] = {
         {CTL_HEADER(r)},
-        {"succeeded", NULL, CTL_BOOL(r->succeeded)},
-        {"responses", NULL,
+        {"succeeded", nullptr, CTL_BOOL(r->succeeded)},
+        {"responses", nullptr,
          CTL_LIST(r->responses, r->n_responses, describe_response)},
         {},
     };
@@ -137,9 +137,9 @@ static void describe_event(struct ctl_printer *p, const void *result)
     const struct pawl_event *e = result;
     const struct pawl_kv *kv = &e->kv;
     const struct ctl_field fields[] = {
-        {"type", NULL, CTL_NUMBER(e->deleted)},
-        {"kv", NULL, CTL_RECORD(kv, ctl_kv)},
-        {"prev_kv", NULL, CTL_RECORD(e->prev_kv, ctl_kv)},
+        {"type", nullptr, CTL_NUMBER(e->deleted)},
+        {"kv", nullptr, CTL_RECORD(kv, ctl_kv)},
+        {"prev_kv", nullptr, CTL_RECORD(e->prev_kv, ctl_kv)},
         {},
     };
 
@@ -155,15 +155,15 @@ void ctl_watch_result(struct ctl_printer *p, const void *result)
     const struct pawl_watch_result *r = result;
     const struct ctl_field header[] = {HEADER_FIELDS(&r->header), {}};
     const struct ctl_field fields[] = {
-        {"Header", NULL, CTL_FIELDS(header)},
-        {"Events", NULL, CTL_LIST(r->events, r->n_events, describe_event),
+        {"Header", nullptr, CTL_FIELDS(header)},
+        {"Events", nullptr, CTL_LIST(r->events, r->n_events, describe_event),
          .json = CTL_ALWAYS},
-        {"CompactRevision", NULL, CTL_NUMBER(0), .json = CTL_ALWAYS},
-        {"Canceled", NULL, CTL_BOOL(false), .json = CTL_ALWAYS},
-        {"CancelReason", NULL, CTL_TEXT(""),
+        {"CompactRevision", nullptr, CTL_NUMBER(0), .json = CTL_ALWAYS},
+        {"Canceled", nullptr, CTL_BOOL(false), .json = CTL_ALWAYS},
+        {"CancelReason", nullptr, CTL_TEXT(""),
          .json = p->options->as_etcdctl ? CTL_ALWAYS : CTL_NEVER},
-        {"Created", NULL, CTL_BOOL(false), .json = CTL_ALWAYS},
-        {"revision", NULL, CTL_NUMBER(r->header.revision), .json = CTL_NEVER},
+        {"Created", nullptr, CTL_BOOL(false), .json = CTL_ALWAYS},
+        {"revision", nullptr, CTL_NUMBER(r->header.revision), .json = CTL_NEVER},
         {},
     };
 
@@ -184,7 +184,7 @@ static void describe_lease(struct ctl_printer *p,
         HEADER_FIELDS(&r->header),
         {"ID", "LEASE", CTL_LEASE(r->lease), .json = CTL_ALWAYS},
         {"TTL", "TTL", CTL_NUMBER(r->ttl_s), .json = CTL_ALWAYS},
-        {"Error", NULL, CTL_TEXT(""),
+        {"Error", nullptr, CTL_TEXT(""),
          .json = is_grant ? CTL_ALWAYS : CTL_NEVER},
         {},
     };
@@ -221,13 +221,13 @@ void ctl_lease_info(struct ctl_printer *p, const void *result)
         const struct ctl_field fields[] = {
             HEADER_FIELDS(&r->header),
             {"id", "LEASE", CTL_LEASE(r->lease), .json = CTL_ALWAYS},
-            {"ttl", NULL, CTL_NUMBER(r->ttl_s), .json = CTL_ALWAYS},
+            {"ttl", nullptr, CTL_NUMBER(r->ttl_s), .json = CTL_ALWAYS},
             {"granted-ttl", "TTL", CTL_NUMBER(r->granted_ttl_s),
              .json = CTL_ALWAYS},
-            {NULL, "LEFT", CTL_NUMBER(r->ttl_s)},
-            {"keys", NULL, CTL_KEYS(r->keys, r->n_keys, " "),
+            {nullptr, "LEFT", CTL_NUMBER(r->ttl_s)},
+            {"keys", nullptr, CTL_KEYS(r->keys, r->n_keys, " "),
              .json = CTL_ALWAYS},
-            {NULL, "KEY",
+            {nullptr, "KEY",
              CTL_BYTES(i < r->n_keys ? r->keys[i] : pawl_text(""))},
             {},
         };
@@ -241,7 +241,7 @@ static void describe_lease_id(struct ctl_printer *p, const void *result)
     const int64_t *id = result;
     const struct ctl_field fields[] = {{"id", "LEASE", CTL_LEASE(*id)}, {}};
 
-    ctl_record(p, fields, NULL);
+    ctl_record(p, fields, nullptr);
 }
 
 void ctl_lease_list_result(struct ctl_printer *p, const void *result)
@@ -249,9 +249,9 @@ void ctl_lease_list_result(struct ctl_printer *p, const void *result)
     const struct pawl_lease_list_result *r = result;
     const struct ctl_field fields[] = {
         HEADER_FIELDS(&r->header),
-        {"leases", NULL, CTL_LIST(r->leases, r->n_leases, describe_lease_id),
+        {"leases", nullptr, CTL_LIST(r->leases, r->n_leases, describe_lease_id),
          .json = CTL_ALWAYS},
-        {"n", NULL, CTL_NUMBER(r->n_leases), .json = CTL_NEVER},
+        {"n", nullptr, CTL_NUMBER(r->n_leases), .json = CTL_NEVER},
         {},
     };
 
@@ -271,7 +271,7 @@ void ctl_lock_result(struct ctl_printer *p, const void *result)
         {"token", "TOKEN", CTL_NUMBER(r->token)},
         {"lease", "LEASE", CTL_LEASE(r->lease)},
         {"ttl", "TTL", CTL_NUMBER(r->ttl_s)},
-        {"holder_token", NULL, CTL_NUMBER(r->holder_token)},
+        {"holder_token", nullptr, CTL_NUMBER(r->holder_token)},
         {},
     };
 
@@ -283,7 +283,7 @@ void ctl_release_result(struct ctl_printer *p, const void *result)
     const struct pawl_release_result *r = result;
     const struct ctl_field fields[] = {
         {CTL_HEADER(r)},
-        {"released", NULL, CTL_BOOL(r->released), .json = CTL_ALWAYS},
+        {"released", nullptr, CTL_BOOL(r->released), .json = CTL_ALWAYS},
         {},
     };
 
@@ -306,23 +306,23 @@ static void describe_lock_key(struct ctl_printer *p, const void *result)
     const struct pawl_lock_key *k = result;
     char mode[MODE_BYTES];
     const struct ctl_field fields[] = {
-        {NULL, "STATE",
+        {nullptr, "STATE",
          CTL_TEXT(k->orphaned ? "orphaned"
                   : k->holds  ? "holds"
                               : "waits")},
-        {"holds", NULL, CTL_BOOL(k->holds), .json = CTL_ALWAYS},
-        {"orphaned", NULL, CTL_BOOL(k->orphaned)},
+        {"holds", nullptr, CTL_BOOL(k->holds), .json = CTL_ALWAYS},
+        {"orphaned", nullptr, CTL_BOOL(k->orphaned)},
         {"mode", "MODE", CTL_TEXT(mode_of(k, mode))},
         {"token", "TOKEN", CTL_NUMBER(k->token)},
         {"since", "SINCE", CTL_TIME(k->since_s)},
         {"key", "KEY", CTL_BYTES(k->key)},
-        {"lease", NULL, CTL_LEASE(k->lease)},
+        {"lease", nullptr, CTL_LEASE(k->lease)},
         {"owner", "OWNER", CTL_BYTES(k->owner)},
         {},
     };
 
     p->format = p->format == CTL_SIMPLE ? CTL_TABLE : p->format;
-    ctl_record(p, fields, NULL);
+    ctl_record(p, fields, nullptr);
 }
 
 bool ctl_is_holder(const struct pawl_queue_result *r, int64_t token)
@@ -371,13 +371,13 @@ void ctl_queue_result(struct ctl_printer *p, const void *result)
     int64_t token = p->options->token;
     const struct ctl_field fields[] = {
         {CTL_HEADER(r)},
-        {"held", NULL, CTL_BOOL(ctl_is_holder(r, token)),
+        {"held", nullptr, CTL_BOOL(ctl_is_holder(r, token)),
          .json = token != 0 ? CTL_ALWAYS : CTL_NEVER},
-        {"holder", NULL, CTL_BYTES(first->key)},
-        {"holder_token", NULL, CTL_NUMBER(first->token)},
-        {"waiters", NULL, CTL_NUMBER(count_waiters(r))},
-        {"owner", NULL, CTL_BYTES(first->owner), .is_escaped = true},
-        {"queue", NULL, CTL_LIST(r->keys, r->n_keys, describe_lock_key)},
+        {"holder", nullptr, CTL_BYTES(first->key)},
+        {"holder_token", nullptr, CTL_NUMBER(first->token)},
+        {"waiters", nullptr, CTL_NUMBER(count_waiters(r))},
+        {"owner", nullptr, CTL_BYTES(first->owner), .is_escaped = true},
+        {"queue", nullptr, CTL_LIST(r->keys, r->n_keys, describe_lock_key)},
         {},
     };
 
@@ -388,8 +388,8 @@ void ctl_broken_result(struct ctl_printer *p, const void *result)
 {
     const struct pawl_lock_key *k = result;
     const struct ctl_field fields[] = {
-        {"key", NULL, CTL_BYTES(k->key), .is_escaped = true},
-        {"token", NULL, CTL_NUMBER(k->token)},
+        {"key", nullptr, CTL_BYTES(k->key), .is_escaped = true},
+        {"token", nullptr, CTL_NUMBER(k->token)},
         {},
     };
 
@@ -403,20 +403,20 @@ static void describe_lock(struct ctl_printer *p, const void *result)
     const struct ctl_field fields[] = {
         {"name", "NAME", CTL_BYTES(l->name)},
         {"mode", "MODE", CTL_TEXT(mode_of(&l->holder, mode))},
-        {"holder", NULL, CTL_BYTES(l->holder.key)},
+        {"holder", nullptr, CTL_BYTES(l->holder.key)},
         {"holder_token", "TOKEN", CTL_NUMBER(l->holder.token)},
         {"since", "HELD SINCE", CTL_TIME(l->holder.since_s)},
-        {"orphaned", NULL, CTL_BOOL(l->holder.orphaned)},
+        {"orphaned", nullptr, CTL_BOOL(l->holder.orphaned)},
         {"holders", "HOLDERS", CTL_NUMBER(l->holders)},
         {"waiters", "WAITERS", CTL_NUMBER(l->waiters), .json = CTL_ALWAYS},
-        {"owner", NULL, CTL_BYTES(l->holder.owner)},
-        {NULL, "HOLDER",
+        {"owner", nullptr, CTL_BYTES(l->holder.owner)},
+        {nullptr, "HOLDER",
          CTL_BYTES(l->holder.owner.size > 0 ? l->holder.owner : l->holder.key)},
         {},
     };
 
     p->format = p->format == CTL_SIMPLE ? CTL_TABLE : p->format;
-    ctl_record(p, fields, NULL);
+    ctl_record(p, fields, nullptr);
 }
 
 void ctl_lock_list_result(struct ctl_printer *p, const void *result)
@@ -424,9 +424,9 @@ void ctl_lock_list_result(struct ctl_printer *p, const void *result)
     const struct pawl_lock_list_result *r = result;
     const struct ctl_field fields[] = {
         {CTL_HEADER(r)},
-        {"locks", NULL, CTL_LIST(r->locks, r->n_locks, describe_lock),
+        {"locks", nullptr, CTL_LIST(r->locks, r->n_locks, describe_lock),
          .json = CTL_ALWAYS},
-        {"more", NULL, CTL_BOOL(r->more)},
+        {"more", nullptr, CTL_BOOL(r->more)},
         {},
     };
 
@@ -439,7 +439,7 @@ const char *ctl_without_scheme(const char *url)
 {
     const char *end = strstr(url, "://");
 
-    return end != NULL ? end + 3 : url;
+    return end != nullptr ? end + 3 : url;
 }
 
 bool ctl_advertises(const Etcdserverpb__Member *m, const char *endpoint)
@@ -462,19 +462,19 @@ struct member {
 static bool is_response_of(const struct ctl_answer *a,
                            const Etcdserverpb__Member *m)
 {
-    return a->status != NULL ? a->status->header->member_id == m->id
+    return a->status != nullptr ? a->status->header->member_id == m->id
                              : HAS_SYMPTOM(a->symptoms, SYMPTOM_NO_USER) &&
                                    ctl_advertises(m, a->endpoint);
 }
 
 static bool responds(const struct member *m)
 {
-    for (size_t i = 0; m->answers != NULL && i < m->answers->n; i++) {
+    for (size_t i = 0; m->answers != nullptr && i < m->answers->n; i++) {
         if (is_response_of(&m->answers->list[i], m->message)) {
             return true;
         }
     }
-    return m->answers == NULL;
+    return m->answers == nullptr;
 }
 
 static void describe_member(struct ctl_printer *p, const void *result)
@@ -485,18 +485,18 @@ static void describe_member(struct ctl_printer *p, const void *result)
                          : responds(r)      ? "started"
                                             : "unreachable";
     const struct ctl_field more[] = {
-        {NULL, "ID", CTL_MEMBER(m->id)},
-        {NULL, "STATUS", CTL_TEXT(status)},
-        {NULL, "NAME", CTL_TEXT(m->name)},
-        {NULL, "PEER ADDRS", CTL_TEXTS(m->peerurls, m->n_peerurls, ",")},
-        {NULL, "CLIENT ADDRS", CTL_TEXTS(m->clienturls, m->n_clienturls, ",")},
-        {NULL, "IS LEARNER", CTL_BOOL(m->islearner != 0)},
-        {"responds", NULL, CTL_BOOL(responds(r)),
-         .json = r->answers != NULL ? CTL_ALWAYS : CTL_NEVER},
+        {nullptr, "ID", CTL_MEMBER(m->id)},
+        {nullptr, "STATUS", CTL_TEXT(status)},
+        {nullptr, "NAME", CTL_TEXT(m->name)},
+        {nullptr, "PEER ADDRS", CTL_TEXTS(m->peerurls, m->n_peerurls, ",")},
+        {nullptr, "CLIENT ADDRS", CTL_TEXTS(m->clienturls, m->n_clienturls, ",")},
+        {nullptr, "IS LEARNER", CTL_BOOL(m->islearner != 0)},
+        {"responds", nullptr, CTL_BOOL(responds(r)),
+         .json = r->answers != nullptr ? CTL_ALWAYS : CTL_NEVER},
         {},
     };
 
-    ctl_message(p, m, more, NULL);
+    ctl_message(p, m, more, nullptr);
 }
 
 void ctl_members_result(struct ctl_printer *p, const void *result)
@@ -506,11 +506,11 @@ void ctl_members_result(struct ctl_printer *p, const void *result)
     struct member *list = mem_alloc(all.n + 1, sizeof(*list));
     const void *added = p->options->as_etcdctl
                             ? ctl_field_of(r->response, "member").items
-                            : NULL;
+                            : nullptr;
     const struct ctl_field fields[] = {
         ctl_field_of(r->response, "header"),
-        {"member", NULL, CTL_RECORD(added, ctl_plain_message)},
-        {"members", NULL, CTL_LIST(list, all.n, describe_member),
+        {"member", nullptr, CTL_RECORD(added, ctl_plain_message)},
+        {"members", nullptr, CTL_LIST(list, all.n, describe_member),
          .json = CTL_ALWAYS},
         {},
     };
@@ -527,9 +527,9 @@ static void describe_alarm(struct ctl_printer *p, const void *result)
 {
     const Etcdserverpb__AlarmMember *a = result;
     const struct ctl_field more[] = {
-        {"decimal", NULL, CTL_UNSIGNED(a->memberid), .json = CTL_NEVER},
-        {NULL, "MEMBER", CTL_MEMBER(a->memberid)},
-        {NULL, "ALARM",
+        {"decimal", nullptr, CTL_UNSIGNED(a->memberid), .json = CTL_NEVER},
+        {nullptr, "MEMBER", CTL_MEMBER(a->memberid)},
+        {nullptr, "ALARM",
          CTL_TEXT(a->alarm == ETCDSERVERPB__ALARM_TYPE__NOSPACE ? "NOSPACE"
                                                                 : "CORRUPT")},
         {},
@@ -544,7 +544,7 @@ void ctl_alarms_result(struct ctl_printer *p, const void *result)
 {
     const Etcdserverpb__AlarmResponse *r = result;
     const struct ctl_field more[] = {
-        {"alarms", NULL, CTL_MESSAGES(r->alarms, r->n_alarms, describe_alarm)},
+        {"alarms", nullptr, CTL_MESSAGES(r->alarms, r->n_alarms, describe_alarm)},
         {},
     };
 
@@ -574,7 +574,7 @@ void ctl_backup_result(struct ctl_printer *p, const void *result)
 
 const char *ctl_version_of(const struct ctl_answer *a)
 {
-    return a->stats != NULL ? a->stats->pawl_version : a->status->version;
+    return a->stats != nullptr ? a->stats->pawl_version : a->status->version;
 }
 
 /* Prints the endpoint, and its response as an object with that name. */
@@ -585,12 +585,12 @@ static void describe_answer(struct ctl_printer *p, const struct ctl_answer *a,
     struct ctl_field inner[CTL_FIELDS_MAX + 1];
     const struct ctl_field fields[] = {
         {"Endpoint", "ENDPOINT", CTL_TEXT(a->endpoint)},
-        {name, NULL, CTL_FIELDS(inner)},
+        {name, nullptr, CTL_FIELDS(inner)},
         {},
     };
 
     ctl_message_fields(inner, response, more);
-    ctl_record(p, fields, NULL);
+    ctl_record(p, fields, nullptr);
 }
 
 static void describe_etcdctl_status(struct ctl_printer *p,
@@ -602,23 +602,23 @@ static void describe_etcdctl_status(struct ctl_printer *p,
     char *unused =
         mem_printf("%d%%", used >= 0 && used < 100 ? 100 - (int)used : 0);
     const struct ctl_field more[] = {
-        {NULL, "ID", CTL_MEMBER(r->header->member_id)},
-        {NULL, "VERSION", CTL_TEXT(r->version)},
-        {NULL, "STORAGE VERSION", CTL_TEXT(r->storageversion)},
-        {NULL, "DB SIZE", CTL_SIZE(r->dbsize)},
-        {NULL, "IN USE", CTL_SIZE(r->dbsizeinuse)},
-        {NULL, "PERCENTAGE NOT IN USE", CTL_TEXT(unused)},
-        {NULL, "QUOTA", CTL_SIZE(r->dbsizequota)},
-        {NULL, "IS LEADER",
+        {nullptr, "ID", CTL_MEMBER(r->header->member_id)},
+        {nullptr, "VERSION", CTL_TEXT(r->version)},
+        {nullptr, "STORAGE VERSION", CTL_TEXT(r->storageversion)},
+        {nullptr, "DB SIZE", CTL_SIZE(r->dbsize)},
+        {nullptr, "IN USE", CTL_SIZE(r->dbsizeinuse)},
+        {nullptr, "PERCENTAGE NOT IN USE", CTL_TEXT(unused)},
+        {nullptr, "QUOTA", CTL_SIZE(r->dbsizequota)},
+        {nullptr, "IS LEADER",
          CTL_BOOL(r->leader != 0 && r->leader == r->header->member_id)},
-        {NULL, "IS LEARNER", CTL_BOOL(r->islearner != 0)},
-        {NULL, "RAFT TERM", CTL_UNSIGNED(r->raftterm)},
-        {NULL, "RAFT INDEX", CTL_UNSIGNED(r->raftindex)},
-        {NULL, "RAFT APPLIED INDEX", CTL_UNSIGNED(r->raftappliedindex)},
-        {NULL, "ERRORS", CTL_TEXTS(r->errors, r->n_errors, ", ")},
-        {NULL, "DOWNGRADE TARGET VERSION",
-         CTL_TEXT(d != NULL ? d->targetversion : "")},
-        {NULL, "DOWNGRADE ENABLED", CTL_BOOL(d != NULL && d->enabled)},
+        {nullptr, "IS LEARNER", CTL_BOOL(r->islearner != 0)},
+        {nullptr, "RAFT TERM", CTL_UNSIGNED(r->raftterm)},
+        {nullptr, "RAFT INDEX", CTL_UNSIGNED(r->raftindex)},
+        {nullptr, "RAFT APPLIED INDEX", CTL_UNSIGNED(r->raftappliedindex)},
+        {nullptr, "ERRORS", CTL_TEXTS(r->errors, r->n_errors, ", ")},
+        {nullptr, "DOWNGRADE TARGET VERSION",
+         CTL_TEXT(d != nullptr ? d->targetversion : "")},
+        {nullptr, "DOWNGRADE ENABLED", CTL_BOOL(d != nullptr && d->enabled)},
         {},
     };
 
@@ -631,26 +631,26 @@ void ctl_status_answer(struct ctl_printer *p, const void *result)
     const struct ctl_answer *a = result;
     const Etcdserverpb__StatusResponse *r = a->status;
     const Pawl__V1__StatsResponse none = PAWL__V1__STATS_RESPONSE__INIT;
-    const Pawl__V1__StatsResponse *stats = a->stats != NULL ? a->stats : &none;
+    const Pawl__V1__StatsResponse *stats = a->stats != nullptr ? a->stats : &none;
 
-    if (r != NULL && p->options->as_etcdctl) {
+    if (r != nullptr && p->options->as_etcdctl) {
         describe_etcdctl_status(p, a);
-    } else if (r != NULL) {
+    } else if (r != nullptr) {
         uint64_t id = r->header->member_id;
         const struct ctl_field more[] = {
-            {NULL, "ID", CTL_MEMBER(id)},
-            {NULL, "VERSION", CTL_TEXT(ctl_version_of(a))},
-            {NULL, "DB SIZE", CTL_SIZE(r->dbsize)},
-            {NULL, "IS LEADER", CTL_BOOL(r->leader != 0 && r->leader == id)},
-            {NULL, "IS LEARNER", CTL_BOOL(r->islearner != 0)},
-            {NULL, "RAFT TERM", CTL_UNSIGNED(r->raftterm)},
-            {NULL, "RAFT INDEX", CTL_UNSIGNED(r->raftindex)},
-            {NULL, "APPLIED", CTL_UNSIGNED(r->raftappliedindex)},
-            {NULL, "ERRORS", CTL_TEXTS(r->errors, r->n_errors, ",")},
-            {"downgradeInfo", NULL, CTL_BOOL(false), .json = CTL_NEVER},
-            {"pawlVersion", NULL, CTL_TEXT(stats->pawl_version)},
-            {"level", NULL, CTL_UNSIGNED(stats->level)},
-            {"clusterLevel", NULL, CTL_UNSIGNED(stats->cluster_level)},
+            {nullptr, "ID", CTL_MEMBER(id)},
+            {nullptr, "VERSION", CTL_TEXT(ctl_version_of(a))},
+            {nullptr, "DB SIZE", CTL_SIZE(r->dbsize)},
+            {nullptr, "IS LEADER", CTL_BOOL(r->leader != 0 && r->leader == id)},
+            {nullptr, "IS LEARNER", CTL_BOOL(r->islearner != 0)},
+            {nullptr, "RAFT TERM", CTL_UNSIGNED(r->raftterm)},
+            {nullptr, "RAFT INDEX", CTL_UNSIGNED(r->raftindex)},
+            {nullptr, "APPLIED", CTL_UNSIGNED(r->raftappliedindex)},
+            {nullptr, "ERRORS", CTL_TEXTS(r->errors, r->n_errors, ",")},
+            {"downgradeInfo", nullptr, CTL_BOOL(false), .json = CTL_NEVER},
+            {"pawlVersion", nullptr, CTL_TEXT(stats->pawl_version)},
+            {"level", nullptr, CTL_UNSIGNED(stats->level)},
+            {"clusterLevel", nullptr, CTL_UNSIGNED(stats->cluster_level)},
             {},
         };
 
@@ -662,10 +662,10 @@ void ctl_hash_answer(struct ctl_printer *p, const void *result)
 {
     const struct ctl_answer *a = result;
 
-    if (a->hash != NULL) {
+    if (a->hash != nullptr) {
         const struct ctl_field more[] = {
-            {NULL, "HASH", CTL_UNSIGNED(a->hash->hash)},
-            {NULL, p->options->as_etcdctl ? "HASH REVISION" : "REVISION",
+            {nullptr, "HASH", CTL_UNSIGNED(a->hash->hash)},
+            {nullptr, p->options->as_etcdctl ? "HASH REVISION" : "REVISION",
              CTL_NUMBER(a->hash->hash_revision)},
             {},
         };
@@ -679,14 +679,14 @@ void ctl_health_answer(struct ctl_printer *p, const void *result)
     const struct ctl_answer *a = result;
     const struct ctl_field fields[] = {
         {"endpoint", "ENDPOINT", CTL_TEXT(a->endpoint)},
-        {"health", "HEALTH", CTL_BOOL(a->error == NULL), .json = CTL_ALWAYS},
+        {"health", "HEALTH", CTL_BOOL(a->error == nullptr), .json = CTL_ALWAYS},
         {"took", "TOOK", CTL_DURATION(a->took_us), .json = CTL_ALWAYS},
-        {"error", "ERROR", CTL_TEXT(a->error != NULL ? a->error : "")},
+        {"error", "ERROR", CTL_TEXT(a->error != nullptr ? a->error : "")},
         {},
     };
 
     ctl_record(p, fields,
-               a->error != NULL ? "{endpoint} is unhealthy: {error}\n"
+               a->error != nullptr ? "{endpoint} is unhealthy: {error}\n"
                                 : "{endpoint} is healthy: successfully "
                                   "committed proposal: took = {took}\n");
 }
@@ -696,5 +696,5 @@ void ctl_print_answers(FILE *out, const struct ctl_options *options,
 {
     ctl_print(
         out, options, ctl_list,
-        &(struct ctl_field){NULL, NULL, CTL_LIST(all->list, all->n, describe)});
+        &(struct ctl_field){nullptr, nullptr, CTL_LIST(all->list, all->n, describe)});
 }

@@ -81,7 +81,7 @@ struct ctl_tree {
 
 static bool contains(const struct ctl_tree *t, pid_t pid)
 {
-    for (size_t i = 0; t != NULL && i < t->n; i++) {
+    for (size_t i = 0; t != nullptr && i < t->n; i++) {
         if (t->pids[i] == pid) {
             return true;
         }
@@ -148,13 +148,13 @@ static void add_if_child(const struct search *s, int proc, const char *process)
     (void)!read(fd, text, sizeof(text) - 1); /* text then has no name */
     close(fd);
     name_end = strrchr(text, ')'); /* NAME may contain any character */
-    if (name_end == NULL || strlen(name_end) <= strlen(") S ")) {
+    if (name_end == nullptr || strlen(name_end) <= strlen(") S ")) {
         return;
     }
-    parent = (pid_t)strtol(name_end + strlen(") S "), NULL, 10);
+    parent = (pid_t)strtol(name_end + strlen(") S "), nullptr, 10);
     if (s->parent == ANY_IN_TREE ? contains(s->tree, parent)
                                  : parent == s->parent) {
-        add(s, (pid_t)strtol(process, NULL, 10));
+        add(s, (pid_t)strtol(process, nullptr, 10));
     }
 }
 
@@ -222,13 +222,13 @@ static void add_descendants(struct ctl_tree *t)
 {
     if (has_child_lists()) {
         for (size_t i = 0; i < t->n; i++) {
-            add_listed_children(&(struct search){t, t->pids[i], NULL});
+            add_listed_children(&(struct search){t, t->pids[i], nullptr});
         }
         return;
     }
     for (size_t scan = 0, n = 0; scan < SCANS_MAX && n < t->n; scan++) {
         n = t->n;
-        each_pid("/proc", &(struct search){t, ANY_IN_TREE, NULL}, add_if_child);
+        each_pid("/proc", &(struct search){t, ANY_IN_TREE, nullptr}, add_if_child);
     }
 }
 
@@ -239,7 +239,7 @@ static bool has_own_proc(void)
     char self[16] = "";
 
     return readlink("/proc/self", self, sizeof(self) - 1) > 0 &&
-           strtol(self, NULL, 10) == getpid();
+           strtol(self, nullptr, 10) == getpid();
 }
 
 /* Finds the descendants of root, skipping the children listed in except, which
@@ -264,7 +264,7 @@ static void find_tree(struct ctl_tree *t, pid_t root,
 static void add_moved(struct ctl_tree *t)
 {
     for (int move = 0; move < 2 && has_own_proc(); move++) {
-        add_children(t, getpid(), NULL);
+        add_children(t, getpid(), nullptr);
         add_descendants(t);
     }
 }
@@ -302,7 +302,7 @@ static pid_t kill_tree(const struct ctl_tree *except, int *why)
         n_reaped = 0;
         for (size_t i = 0; i < t.n_children; i++) {
             int error = kill(t.pids[i], SIGKILL) == 0 ? 0 : errno;
-            pid_t pid = wait_for(t.pids[i], NULL, error == 0 ? 0 : WNOHANG);
+            pid_t pid = wait_for(t.pids[i], nullptr, error == 0 ? 0 : WNOHANG);
 
             if (pid == 0) {
                 survivor = t.pids[i];
@@ -359,7 +359,7 @@ static void exec_command(const struct ctl_command *c, pid_t parent, int gate)
         close(c->input);
     }
     sigemptyset(&none);
-    if (sigprocmask(SIG_SETMASK, &none, NULL) == 0) {
+    if (sigprocmask(SIG_SETMASK, &none, nullptr) == 0) {
         execvpe(c->words[0], c->words, c->variables);
     }
     code = errno == ENOENT ? 127 : 126;
@@ -406,7 +406,7 @@ static void signal_all(const struct supervision *s, int signal, pid_t except)
     struct ctl_tree t;
 
     /* A scan of /proc must not delay the kill after the loss of the lock. */
-    find_tree(&t, getpid(), NULL, signal != SIGKILL ? s->lock_lost_fd : -1);
+    find_tree(&t, getpid(), nullptr, signal != SIGKILL ? s->lock_lost_fd : -1);
     if (signal != SIGKILL) { /* urgent, and kill_tree() follows it */
         add_moved(&t);
     }
@@ -431,7 +431,7 @@ static void signal_orphans(const struct supervision *s, int signal)
 {
     struct ctl_tree t;
 
-    find_tree(&t, getpid(), NULL, s->lock_lost_fd);
+    find_tree(&t, getpid(), nullptr, s->lock_lost_fd);
     for (size_t i = 0; i < t.n_children; i++) {
         kill(t.pids[i], signal);
     }
@@ -534,7 +534,7 @@ static void kill_all(const struct supervision *s)
         kill(s->command, SIGKILL);
     }
     signal_all(s, SIGKILL, NO_GROUP);
-    (void)kill_tree(NULL, &why);
+    (void)kill_tree(nullptr, &why);
 }
 
 static void supervise(struct supervision *s)
@@ -583,7 +583,7 @@ static bool rename_process(char **argv)
 {
     size_t capacity = strlen(argv[0]) + 1;
 
-    for (char **word = argv; *word != NULL; word++) {
+    for (char **word = argv; *word != nullptr; word++) {
         memset(*word, 0, strlen(*word));
     }
     snprintf(argv[0], capacity, "%s", PROCESS_NAME);
@@ -597,7 +597,7 @@ static void warn_unless_killable(const struct ctl_command *c, pid_t command)
     struct ctl_tree t;
 
     errno = ESRCH; /* if no call fails, /proc belongs to another namespace */
-    find_tree(&t, getpid(), NULL, -1);
+    find_tree(&t, getpid(), nullptr, -1);
     if (!contains(&t, command)) {
         warn(c, "find processes in /proc");
     } else if (kill(command, 0) != 0) {
@@ -617,7 +617,7 @@ static void run(const struct ctl_command *c, char **argv, int socket, int gate)
     sigfillset(&all);
     /* Reset SIGCHLD: if it is ignored, waitpid() reports nothing. */
     pid = signal(SIGCHLD, SIG_DFL) != SIG_ERR &&
-                  sigprocmask(SIG_SETMASK, &all, NULL) == 0
+                  sigprocmask(SIG_SETMASK, &all, nullptr) == 0
               ? fork()
               : -1;
     if (pid < 0) {
@@ -687,10 +687,10 @@ bool ctl_supervisor_start(struct ctl_supervisor *s,
             warn(command, "make pawlctl a subreaper");
         }
         s->earlier = mem_alloc(1, sizeof(*s->earlier));
-        find_tree(s->earlier, getpid(), NULL, -1);
+        find_tree(s->earlier, getpid(), nullptr, -1);
         s->earlier->n = s->earlier->n_children; /* other pids may be reused */
     }
-    fflush(NULL); /* Flush the buffers, or the child would write them too. */
+    fflush(nullptr); /* Flush the buffers, or the child would write them too. */
     s->pid = fork();
     if (s->pid == 0) {
         close(fds[0]);
@@ -703,7 +703,7 @@ bool ctl_supervisor_start(struct ctl_supervisor *s,
     if (s->pid < 0 || !ctl_supervisor_read(s->socket, &s->command) ||
         s->command < 0) {
         /* The command has not started, and exits without its supervisor. */
-        (void)ctl_supervisor_stop(s, false, NULL, NULL);
+        (void)ctl_supervisor_stop(s, false, nullptr, nullptr);
         close(gate[1]);
         errno = s->command < 0 ? -s->command : why;
         return false;
@@ -742,7 +742,7 @@ pid_t ctl_supervisor_any_pid(const struct ctl_supervisor *s)
 {
     struct ctl_tree t;
 
-    find_tree(&t, s->pid, NULL, -1);
+    find_tree(&t, s->pid, nullptr, -1);
     return t.n > 0 ? t.pids[0] : 0;
 }
 
@@ -760,7 +760,7 @@ static pid_t kill_inherited(const struct ctl_supervisor *s, int *why)
     if (survivor != 0 || s->earlier->n > 0) {
         return survivor;
     }
-    while ((pid = wait_for(-1, NULL, WNOHANG)) > 0) {
+    while ((pid = wait_for(-1, nullptr, WNOHANG)) > 0) {
     }
     return pid == 0 ? CTL_SUPERVISOR_UNSEEN : 0;
 }
@@ -772,15 +772,15 @@ pid_t ctl_supervisor_stop(struct ctl_supervisor *s, bool is_done,
 
     close(s->socket);
     if (s->pid > 0) {
-        (void)wait_for(s->pid, NULL, 0); /* it may have been reaped */
+        (void)wait_for(s->pid, nullptr, 0); /* it may have been reaped */
     }
-    if (!is_done && lock != NULL) {
+    if (!is_done && lock != nullptr) {
         survivor = kill_inherited(s, why);
     }
     /* Try again at least once: a call may have failed by chance, and a process
      * that was killed through its group may still be exiting. */
     while (survivor != 0) {
-        (void)poll(NULL, 0, CTL_RECHECK_MS);
+        (void)poll(nullptr, 0, CTL_RECHECK_MS);
         survivor = kill_inherited(s, why);
         if (pawl_keepalive_status(lock) != PAWL_OK) {
             break;
@@ -797,7 +797,7 @@ void ctl_supervisor_await_survivors(struct ctl_supervisor *s)
     int why;
 
     while (kill_inherited(s, &why) != 0) {
-        (void)poll(NULL, 0, CTL_RECHECK_MS);
+        (void)poll(nullptr, 0, CTL_RECHECK_MS);
     }
     free(s->earlier);
 }
@@ -843,7 +843,7 @@ void ctl_supervisor_be_init(void)
         _exit(CTL_FAILED);
     }
     if (child == 0) {
-        sigprocmask(SIG_SETMASK, &before, NULL);
+        sigprocmask(SIG_SETMASK, &before, nullptr);
         return;
     }
     for (;;) { /* reap_as_init() exits with the child */

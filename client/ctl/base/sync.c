@@ -61,7 +61,7 @@ static enum pawl_status read_page(struct pawl *p, struct pages *s)
     if (st != PAWL_OK) {
         return st;
     }
-    ASSERT(s->page != NULL);
+    ASSERT(s->page != nullptr);
     if (s->options.revision == 0) {
         s->options.revision = s->page->header.revision;
     }
@@ -84,10 +84,10 @@ static enum pawl_status peek(struct pawl *p, struct pages *s,
 {
     enum pawl_status st = PAWL_OK;
 
-    if (s->page == NULL || (s->at == s->page->n_kvs && s->page->more)) {
+    if (s->page == nullptr || (s->at == s->page->n_kvs && s->page->more)) {
         st = read_page(p, s);
     }
-    *kv = st == PAWL_OK && s->at < s->page->n_kvs ? &s->page->kvs[s->at] : NULL;
+    *kv = st == PAWL_OK && s->at < s->page->n_kvs ? &s->page->kvs[s->at] : nullptr;
     return st;
 }
 
@@ -101,9 +101,9 @@ static enum pawl_status compare(struct pawl *p, struct pages *from,
     enum pawl_status st;
 
     while ((st = peek(p, from, &a)) == PAWL_OK &&
-           (st = peek(p, to, &b)) == PAWL_OK && (a != NULL || b != NULL)) {
-        int order = a == NULL ? 1
-                    : b == NULL
+           (st = peek(p, to, &b)) == PAWL_OK && (a != nullptr || b != nullptr)) {
+        int order = a == nullptr ? 1
+                    : b == nullptr
                         ? -1
                         : slice_compare(slice_from(a->key), slice_from(b->key));
 
@@ -113,7 +113,7 @@ static enum pawl_status compare(struct pawl *p, struct pages *from,
             slice_equal(slice_from(a->value), slice_from(b->value))) {
             continue;
         }
-        if (!report(context, order <= 0 ? a : NULL, order >= 0 ? b : NULL)) {
+        if (!report(context, order <= 0 ? a : nullptr, order >= 0 ? b : nullptr)) {
             break;
         }
     }
@@ -164,7 +164,7 @@ struct plan {
 /* kv may be NULL. */
 static bool has_lease(const struct pawl_kv *kv)
 {
-    return kv != NULL && kv->lease != 0;
+    return kv != nullptr && kv->lease != 0;
 }
 
 /* Returns true if kv is a lock key (holder or waiter), that is, NAME/<its lease
@@ -175,7 +175,7 @@ static bool is_in_lock_queue(const struct pawl_kv *kv)
     uint64_t magnitude;
     size_t n;
 
-    if (kv == NULL || kv->lease == 0) {
+    if (kv == nullptr || kv->lease == 0) {
         return false;
     }
     magnitude = kv->lease < 0 ? 0 - (uint64_t)kv->lease : (uint64_t)kv->lease;
@@ -196,14 +196,14 @@ static bool add_step(void *context, const struct pawl_kv *now,
 {
     struct plan *plan = context;
     const struct ctl_sync_options *o = &plan->options;
-    struct step step = {.is_delete = wanted == NULL};
+    struct step step = {.is_delete = wanted == nullptr};
 
     /*
      * Skip the key of a lock. Changing it would take the lock from its holder,
      * or give it to a client that is gone.
      */
     if (is_in_lock_queue(now) || is_in_lock_queue(wanted) ||
-        (wanted == NULL && !o->delete_others)) {
+        (wanted == nullptr && !o->delete_others)) {
         return true;
     }
     /*
@@ -214,18 +214,18 @@ static bool add_step(void *context, const struct pawl_kv *now,
         plan->result.leased++;
         return true;
     }
-    if (wanted != NULL) {
+    if (wanted != nullptr) {
         step.key = keep(plan, wanted->key);
         step.value = keep(plan, wanted->value);
-        step.lease = now == NULL ? wanted->lease : 0;
+        step.lease = now == nullptr ? wanted->lease : 0;
         plan->result.put++;
     } else {
         step.key = keep(plan, now->key);
         plan->result.deleted++;
     }
-    step.mod_revision = now != NULL ? now->mod_revision : 0;
+    step.mod_revision = now != nullptr ? now->mod_revision : 0;
     ARRAY_PUSH(plan->steps, plan->n_steps, plan->capacity, step);
-    if (o->on_difference != NULL) {
+    if (o->on_difference != nullptr) {
         (void)o->on_difference(o->context, now, wanted); /* see sync.h */
     }
     return true;
@@ -300,7 +300,7 @@ static enum pawl_status commit(struct pawl *p, struct plan *plan, size_t n,
                         s->mod_revision);
         }
         if (writes && s->is_delete) {
-            pawl_txn_delete(t, s->key, NULL);
+            pawl_txn_delete(t, s->key, nullptr);
         } else if (writes) {
             pawl_txn_put(t, s->key, s->value, &o);
         }
@@ -329,7 +329,7 @@ static enum pawl_status put_without_txn(struct pawl *p, struct plan *plan)
 {
     const struct step *s = &plan->steps[plan->n_done];
     struct pawl_put_options o = put_options(s);
-    struct pawl_put_result *r = NULL;
+    struct pawl_put_result *r = nullptr;
     enum pawl_status st = commit(p, plan, 1, false);
 
     o.fence = plan->options.fence;
@@ -428,7 +428,7 @@ static enum pawl_status finish(struct pawl *p, struct plan *plan,
                                enum pawl_status st,
                                struct ctl_sync_result **result)
 {
-    result_give(NULL, result);
+    result_give(nullptr, result);
     if (st == PAWL_OK && !plan->options.dry_run) {
         st = write_plan(p, plan);
     }
@@ -490,9 +490,9 @@ static enum pawl_status sort_pairs(struct pawl *p, struct plan *plan,
                                 ? "does not begin with the prefix"
                             : i > 0 && compare_keys(&kvs[i - 1], &kvs[i]) == 0
                                 ? "appears more than once"
-                                : NULL;
+                                : nullptr;
 
-        if (fault != NULL) {
+        if (fault != nullptr) {
             return pawl_fail(p, PAWL_INVALID,
                              "nothing was changed: the key \"%s\" %s",
                              arena_printable(&plan->arena, key), fault);

@@ -22,7 +22,7 @@ static bool needs_file(const char *zone)
     int code = regcomp(&regex, pattern, REG_EXTENDED | REG_ICASE);
 
     ASSERT(code == 0);
-    code = regexec(&regex, zone, 0, NULL, 0);
+    code = regexec(&regex, zone, 0, nullptr, 0);
     regfree(&regex);
     return code != 0;
 }
@@ -30,12 +30,12 @@ static bool needs_file(const char *zone)
 int ctl_zone_check(struct ctl *ctl)
 {
     const char *tz = getenv("TZ"), *directory = getenv("TZDIR");
-    const char *zone = tz != NULL ? tz + (tz[0] == ':') : "/etc/localtime";
+    const char *zone = tz != nullptr ? tz + (tz[0] == ':') : "/etc/localtime";
     const char *path = zone;
     char target[PATH_MAX] = "";
     struct stat file;
 
-    if (directory == NULL || directory[0] == '\0') {
+    if (directory == nullptr || directory[0] == '\0') {
         directory = "/usr/share/zoneinfo";
     }
     if (zone[0] != '/') {

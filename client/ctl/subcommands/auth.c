@@ -20,18 +20,18 @@ static int run_enable(struct ctl *ctl)
 {
     char root[] = "root";
     ProtobufCMessage *r;
-    enum pawl_status st = ctl_call(ctl->pawl, "Auth/AuthEnable", NULL, &r);
+    enum pawl_status st = ctl_call(ctl->pawl, "Auth/AuthEnable", nullptr, &r);
 
     if (st == PAWL_REJECTED &&
         ctl_last_cause(ctl->pawl) == CAUSE_NO_ROOT_ROLE) {
         /*
          * The result is ignored, because this fails if the role exists already.
          */
-        (void)ctl_call_words(ctl->pawl, "Auth/RoleAdd", (char *[]){root, NULL},
-                             NULL);
+        (void)ctl_call_words(ctl->pawl, "Auth/RoleAdd", (char *[]){root, nullptr},
+                             nullptr);
         st = ctl_call_words(ctl->pawl, "Auth/UserGrantRole",
-                            (char *[]){root, root, NULL}, NULL);
-        st = st == PAWL_OK ? ctl_call(ctl->pawl, "Auth/AuthEnable", NULL, &r)
+                            (char *[]){root, root, nullptr}, nullptr);
+        st = st == PAWL_OK ? ctl_call(ctl->pawl, "Auth/AuthEnable", nullptr, &r)
                            : st;
     }
     return ctl_report_with(ctl, st, ctl_plain_message, r,
@@ -50,13 +50,13 @@ static int read_new_password(struct ctl *ctl)
 
     snprintf(prompt, sizeof(prompt), "Password of %s: ", user);
     password = ctl_read_password(ctl, prompt, &is_whole);
-    if (password != NULL && !is_whole) {
-        return ctl_usage(ctl, NULL,
+    if (password != nullptr && !is_whole) {
+        return ctl_usage(ctl, nullptr,
                          "the password contains a zero byte or a carriage "
                          "return; is the input binary, or UTF-16?");
     }
-    if (password == NULL || password[0] == '\0') {
-        return ctl_usage(ctl, NULL, "empty password");
+    if (password == nullptr || password[0] == '\0') {
+        return ctl_usage(ctl, nullptr, "empty password");
     }
     ctl->input = mem_strdup(password);
     if (!ctl->options.ask) {
@@ -65,9 +65,9 @@ static int read_new_password(struct ctl *ctl)
     snprintf(prompt, sizeof(prompt),
              "Type password of %s again for confirmation: ", user);
     again = ctl_read_password(ctl, prompt, &is_whole);
-    return again != NULL && strcmp(ctl->input, again) == 0
+    return again != nullptr && strcmp(ctl->input, again) == 0
                ? CTL_OK
-               : ctl_usage(ctl, NULL, "given passwords are different");
+               : ctl_usage(ctl, nullptr, "given passwords are different");
 }
 
 /* The argument may be "NAME:PASSWORD", unless --no-password or
@@ -78,21 +78,21 @@ static int prepare_user_add(struct ctl *ctl)
     const char *password = ctl->options.new_password;
     char *colon = strchr(ctl->arguments[0], ':');
 
-    if (has_none && password != NULL) {
+    if (has_none && password != nullptr) {
         return ctl_usage(
-            ctl, NULL, "--no-password cannot be used with --new-user-password");
+            ctl, nullptr, "--no-password cannot be used with --new-user-password");
     }
-    if (!has_none && password == NULL && colon != NULL) {
+    if (!has_none && password == nullptr && colon != nullptr) {
         *colon = '\0';
         password = colon + 1;
     }
     if (ctl->arguments[0][0] == '\0') {
-        return ctl_usage(ctl, NULL, "empty user name is not allowed");
+        return ctl_usage(ctl, nullptr, "empty user name is not allowed");
     }
-    if (password != NULL) {
+    if (password != nullptr) {
         ctl->input = mem_strdup(password);
     }
-    return has_none || password != NULL ? CTL_OK : read_new_password(ctl);
+    return has_none || password != nullptr ? CTL_OK : read_new_password(ctl);
 }
 
 static int run_user_add(struct ctl *ctl)
@@ -101,16 +101,16 @@ static int run_user_add(struct ctl *ctl)
         ETCDSERVERPB__AUTH_USER_ADD_REQUEST__INIT;
     Authpb__UserAddOptions options = AUTHPB__USER_ADD_OPTIONS__INIT;
 
-    options.no_password = ctl->input == NULL;
+    options.no_password = ctl->input == nullptr;
     m.name = ctl->arguments[0];
-    m.password = ctl->input != NULL ? ctl->input : m.password;
+    m.password = ctl->input != nullptr ? ctl->input : m.password;
     m.options = &options;
     return ctl_send(ctl, &m, "User {name} created\n");
 }
 
 static int run_passwd(struct ctl *ctl)
 {
-    char *words[] = {ctl->arguments[0], ctl->input, NULL};
+    char *words[] = {ctl->arguments[0], ctl->input, nullptr};
     ProtobufCMessage *m = ctl_request_new(ctl->subcommand->method, words);
 
     return ctl_send(ctl, ctl_keep(ctl, m), "Password updated\n");
@@ -140,7 +140,7 @@ static void describe_permission(struct ctl_printer *p,
              : is_open_end(r->range_end) ? "[{key}, <open ended>"
                                          : "[{key}, {range_end})",
              is_prefix ? " (prefix {key})" : "");
-    ctl_message(p, r, NULL, text);
+    ctl_message(p, r, nullptr, text);
     free(prefix.own);
 }
 
@@ -166,9 +166,9 @@ static void describe_role(struct ctl_printer *p, const void *result)
 {
     const Etcdserverpb__AuthRoleGetResponse *r = result;
     const struct ctl_field more[] = {
-        {"read", NULL, CTL_MESSAGES(r->perm, r->n_perm, describe_if_read),
+        {"read", nullptr, CTL_MESSAGES(r->perm, r->n_perm, describe_if_read),
          .json = CTL_NEVER},
-        {"write", NULL, CTL_MESSAGES(r->perm, r->n_perm, describe_if_write),
+        {"write", nullptr, CTL_MESSAGES(r->perm, r->n_perm, describe_if_write),
          .json = CTL_NEVER},
         {},
     };
@@ -180,7 +180,7 @@ static int get_role(struct ctl *ctl, char *name)
 {
     Etcdserverpb__AuthRoleGetResponse *r;
     enum pawl_status st =
-        ctl_call_words(ctl->pawl, "Auth/RoleGet", (char *[]){name, NULL}, &r);
+        ctl_call_words(ctl->pawl, "Auth/RoleGet", (char *[]){name, nullptr}, &r);
 
     return ctl_report_with(ctl, st, describe_role, r, "Role %s\n", name);
 }
@@ -194,7 +194,7 @@ static void describe_user(struct ctl_printer *p, const void *result)
 {
     const Etcdserverpb__AuthUserGetResponse *r = result;
     const struct ctl_field more[] = {
-        {"roles", NULL, CTL_TEXTS(r->roles, r->n_roles, " ")}, {}};
+        {"roles", nullptr, CTL_TEXTS(r->roles, r->n_roles, " ")}, {}};
 
     ctl_message(p, r, more, r->n_roles > 0 ? "Roles: {roles}\n" : "Roles:\n");
 }
@@ -244,7 +244,7 @@ static Authpb__Permission range_of(struct ctl *ctl, char **words)
 
     /* check_range() has made sure that this succeeds. */
     (void)range_init(&r, pawl_text(words[0]),
-                     pawl_text(has_key && words[1] != NULL ? words[1] : ""),
+                     pawl_text(has_key && words[1] != nullptr ? words[1] : ""),
                      ctl->options.prefix, ctl->options.from_key);
     ctl_keep(ctl, r.own);
     p.key = ctl_binary_of(has_key ? r.key : pawl_bytes_of("", 1));
@@ -334,9 +334,9 @@ static struct provision parse_provision(struct ctl *ctl, const char *argument)
     p.user = strsep(&rest, ":");
     p.access = strsep(&rest, ":");
     p.prefix = rest; /* it may contain colons */
-    if (p.prefix != NULL) {
+    if (p.prefix != nullptr) {
         ctl->options.prefix = true; /* for range_of() */
-        p.range = range_of(ctl, (char *[]){p.prefix, NULL});
+        p.range = range_of(ctl, (char *[]){p.prefix, nullptr});
         p.range.permtype = type_of(p.access);
     }
     return p;
@@ -348,10 +348,10 @@ static int check_provisions(struct ctl *ctl)
     for (int i = 0; i < ctl->n; i++) {
         struct provision p = parse_provision(ctl, ctl->arguments[i]);
         bool has_permission =
-            p.prefix != NULL && p.prefix[0] != '\0' &&
+            p.prefix != nullptr && p.prefix[0] != '\0' &&
             (permits(p.access, "read") || permits(p.access, "write"));
 
-        if (p.user[0] == '\0' || (p.access != NULL && !has_permission)) {
+        if (p.user[0] == '\0' || (p.access != nullptr && !has_permission)) {
             return ctl_usage(ctl, ctl->subcommand,
                              "invalid argument '%s': expected USER or "
                              "USER:read|write|readwrite:PREFIX",
@@ -375,18 +375,18 @@ static enum pawl_status provision(struct ctl *ctl, struct provision p)
     add.options = &options;
     add.name = p.user;
     grant.name = p.user; /* the role has the name of its user */
-    st = ctl_call(ctl->pawl, "Auth/UserAdd", &add, NULL);
+    st = ctl_call(ctl->pawl, "Auth/UserAdd", &add, nullptr);
     if (st == PAWL_OK || st == PAWL_EXISTS) {
-        st = ctl_call_words(ctl->pawl, "Auth/RoleAdd", (char *[]){p.user, NULL},
-                            NULL);
+        st = ctl_call_words(ctl->pawl, "Auth/RoleAdd", (char *[]){p.user, nullptr},
+                            nullptr);
     }
     if (st == PAWL_OK || st == PAWL_EXISTS) {
         st = ctl_call_words(ctl->pawl, "Auth/UserGrantRole",
-                            (char *[]){p.user, p.user, NULL}, NULL);
+                            (char *[]){p.user, p.user, nullptr}, nullptr);
     }
-    if (st == PAWL_OK && p.prefix != NULL) {
+    if (st == PAWL_OK && p.prefix != nullptr) {
         grant.perm = &p.range;
-        st = ctl_call(ctl->pawl, "Auth/RoleGrantPermission", &grant, NULL);
+        st = ctl_call(ctl->pawl, "Auth/RoleGrantPermission", &grant, nullptr);
     }
     return st;
 }
@@ -402,7 +402,7 @@ static bool is_listed(struct ctl *ctl, const struct provision *all,
                       const char *user, const Authpb__Permission *range)
 {
     for (int i = 0; i < ctl->n; i++) {
-        if (all[i].prefix != NULL && strcmp(all[i].user, user) == 0 &&
+        if (all[i].prefix != nullptr && strcmp(all[i].user, user) == 0 &&
             is_same(all[i].range.key, range->key) &&
             is_same(all[i].range.range_end, range->range_end)) {
             return true;
@@ -419,7 +419,7 @@ static enum pawl_status revoke_others(struct ctl *ctl,
         ETCDSERVERPB__AUTH_ROLE_REVOKE_PERMISSION_REQUEST__INIT;
     Etcdserverpb__AuthRoleGetResponse *r;
     enum pawl_status st =
-        ctl_call_words(ctl->pawl, "Auth/RoleGet", (char *[]){user, NULL}, &r);
+        ctl_call_words(ctl->pawl, "Auth/RoleGet", (char *[]){user, nullptr}, &r);
 
     m.role = user;
     for (size_t i = 0; st == PAWL_OK && i < r->n_perm; i++) {
@@ -433,7 +433,7 @@ static enum pawl_status revoke_others(struct ctl *ctl,
         fputs(" the permission for ", ctl->err);
         ctl_print_quoted(ctl->err, ctl_bytes_of(m.key));
         fputs(", which is not listed.\n", ctl->err);
-        st = ctl_call(ctl->pawl, "Auth/RoleRevokePermission", &m, NULL);
+        st = ctl_call(ctl->pawl, "Auth/RoleRevokePermission", &m, nullptr);
     }
     pawl_free(r);
     return st;

@@ -61,19 +61,19 @@ static int fail_with(struct ctl *ctl, const char *path, char *error)
 static char *read_file(const char *path)
 {
     FILE *f = fopen(path, "re");
-    char *text = f != NULL ? mem_alloc(FILE_BYTES_MAX, 1) : NULL;
+    char *text = f != nullptr ? mem_alloc(FILE_BYTES_MAX, 1) : nullptr;
 
-    if (f == NULL) {
-        return NULL;
+    if (f == nullptr) {
+        return nullptr;
     }
     errno = 0;
     if (fread(text, 1, FILE_BYTES_MAX, f) == FILE_BYTES_MAX || ferror(f)) {
         errno = ferror(f) ? errno : EFBIG;
         free(text);
-        text = NULL;
+        text = nullptr;
     }
     fclose(f);
-    return text != NULL ? mem_realloc(text, strlen(text) + 1, 1) : NULL;
+    return text != nullptr ? mem_realloc(text, strlen(text) + 1, 1) : nullptr;
 }
 
 /* A missing file counts as empty. Prints an error and returns NULL on failure.
@@ -82,10 +82,10 @@ static const char *read_optional(struct ctl *ctl, const char *path)
 {
     const char *text = ctl_keep(ctl, read_file(path));
 
-    if (text == NULL && errno == ENOENT) {
+    if (text == nullptr && errno == ENOENT) {
         return "";
     }
-    if (text == NULL) {
+    if (text == nullptr) {
         fail_file(ctl, path);
     }
     return text;
@@ -102,16 +102,16 @@ static const struct cert_info *info_of(struct ctl *ctl, const char *name,
                                        const char *text)
 {
     struct cert_info *info = ctl_keep(ctl, mem_alloc(1, sizeof(*info)));
-    char *error = NULL;
+    char *error = nullptr;
 
     if (cert_read(text, info, &error)) {
         return ctl_defer(ctl, release_info, info);
     }
-    if (name != NULL) {
+    if (name != nullptr) {
         ctl_error(ctl, "%s: %s", name, error);
     }
     free(error);
-    return NULL;
+    return nullptr;
 }
 
 /* Returns the first certificate of a file; *text gets the whole file. Prints an
@@ -120,9 +120,9 @@ static const struct cert_info *read_certificate(struct ctl *ctl,
                                                 const char *path, char **text)
 {
     *text = ctl_keep(ctl, read_file(path));
-    if (*text == NULL) {
+    if (*text == nullptr) {
         fail_file(ctl, path);
-        return NULL;
+        return nullptr;
     }
     return info_of(ctl, path, *text);
 }
@@ -133,7 +133,7 @@ static char *second_part(char *text)
 {
     char *first = strstr(text, "-----BEGIN");
 
-    return first != NULL ? strstr(first + 1, "-----BEGIN") : NULL;
+    return first != nullptr ? strstr(first + 1, "-----BEGIN") : nullptr;
 }
 
 static bool write_text(struct outfile *f, const char *text)
@@ -205,7 +205,7 @@ static int save(struct ctl *ctl, const char *name, const struct cert *cert)
     const struct cert_info *info = info_of(ctl, crt, cert->certificate);
     char date[DATE_BYTES];
 
-    ASSERT(info != NULL);
+    ASSERT(info != nullptr);
     if (!create_file(key, cert->key, 0600)) {
         return fail_file(ctl, key);
     }
@@ -238,33 +238,33 @@ static const struct cert *read_ca(struct ctl *ctl)
     struct cert *ca = new_cert(ctl);
 
     ca->certificate = read_file("ca.crt");
-    if (ca->certificate == NULL && errno == ENOENT) {
+    if (ca->certificate == nullptr && errno == ENOENT) {
         ctl_error(ctl,
                   "ca.crt not found in the current directory; change to the "
                   "CA's directory, or create a CA with 'pawlctl cert ca'");
-    } else if (ca->certificate == NULL) {
+    } else if (ca->certificate == nullptr) {
         fail_file(ctl, "ca.crt");
-    } else if ((ca->key = read_file("ca.key")) == NULL) {
+    } else if ((ca->key = read_file("ca.key")) == nullptr) {
         fail_file(ctl, "ca.key");
     }
-    return ca->key != NULL ? ca : NULL;
+    return ca->key != nullptr ? ca : nullptr;
 }
 
 /* Creates NAME.crt and NAME.key, signed by the CA of this directory. */
 static int create(struct ctl *ctl, const char *name, struct cert_request r)
 {
-    const struct cert *ca = NULL;
+    const struct cert *ca = nullptr;
     struct cert *cert = new_cert(ctl);
-    char *error = NULL;
+    char *error = nullptr;
 
     if (strcmp(name, "-") == 0) {
-        return ctl_usage(ctl, NULL,
+        return ctl_usage(ctl, nullptr,
                          "cannot write a certificate and its key to standard "
                          "output; they must be separate files");
     }
     r.valid_s = valid_s(ctl, r.uses);
     if (!is_free(ctl, name) ||
-        (r.uses != CERT_CA && (ca = read_ca(ctl)) == NULL)) {
+        (r.uses != CERT_CA && (ca = read_ca(ctl)) == nullptr)) {
         return CTL_FAILED;
     }
     return cert_create(&r, ca, cert, &error)
@@ -277,14 +277,14 @@ static int create(struct ctl *ctl, const char *name, struct cert_request r)
 static int update_list(struct ctl *ctl, char *const *serials, size_t n)
 {
     const char *old = read_optional(ctl, "ca.crl"), *new;
-    const struct cert *ca = old != NULL ? read_ca(ctl) : NULL;
-    char *error = NULL;
+    const struct cert *ca = old != nullptr ? read_ca(ctl) : nullptr;
+    char *error = nullptr;
 
-    if (ca == NULL) {
+    if (ca == nullptr) {
         return CTL_FAILED;
     }
     new = ctl_keep(ctl, cert_revoke(old, ca, serials, n, &error));
-    return new != NULL ? replace_file(ctl, "ca.crl", new)
+    return new != nullptr ? replace_file(ctl, "ca.crl", new)
                        : fail_with(ctl, "ca.crl", error);
 }
 
@@ -305,7 +305,7 @@ static int create_ca(struct ctl *ctl)
 {
     int code = create(ctl, "ca", ca_request(ctl));
 
-    code = code == CTL_OK ? update_list(ctl, NULL, 0) : code;
+    code = code == CTL_OK ? update_list(ctl, nullptr, 0) : code;
     if (code == CTL_OK) {
         fprintf(ctl->out, "created ca.crl: an empty revocation list\n");
     }
@@ -368,7 +368,7 @@ static int check_hosts(struct ctl *ctl)
 
 static int run_server(struct ctl *ctl)
 {
-    const char *name = ctl->options.out != NULL ? ctl->options.out : "server";
+    const char *name = ctl->options.out != nullptr ? ctl->options.out : "server";
 
     return create_server(ctl, name);
 }
@@ -380,12 +380,12 @@ static int run_client(struct ctl *ctl)
     if (user[0] == '\0') {
         return ctl_wrong_arguments(ctl);
     }
-    if (out == NULL && strchr(user, '/') != NULL) {
+    if (out == nullptr && strchr(user, '/') != nullptr) {
         return ctl_usage(ctl, ctl->subcommand,
                          "'%s' is not a valid file name; choose one with --out",
                          user);
     }
-    return create_client(ctl, out != NULL ? out : user, user);
+    return create_client(ctl, out != nullptr ? out : user, user);
 }
 
 /* An existing CA is used, so that the clients of an etcd that is being replaced
@@ -397,7 +397,7 @@ static int run_all(struct ctl *ctl)
     if (!is_free(ctl, "server") || !is_free(ctl, "root")) {
         return CTL_FAILED;
     }
-    code = access("ca.crt", F_OK) == 0 ? update_list(ctl, NULL, 0)
+    code = access("ca.crt", F_OK) == 0 ? update_list(ctl, nullptr, 0)
                                        : create_ca(ctl);
     code = code == CTL_OK ? create_server(ctl, "server") : code;
     return code == CTL_OK ? create_client(ctl, "root", "root") : code;
@@ -416,7 +416,7 @@ static int record_renewal(struct ctl *ctl, const struct cert_info *old,
 {
     const char *before = read_optional(ctl, "ca.renewed");
 
-    if (before == NULL) {
+    if (before == nullptr) {
         return CTL_FAILED;
     }
     return replace_file(
@@ -430,14 +430,14 @@ static int record_renewal(struct ctl *ctl, const struct cert_info *old,
 static int renew_with(struct ctl *ctl, const char *path, char **hosts, size_t n)
 {
     const struct cert *ca = read_ca(ctl);
-    const char *lists = ca != NULL ? read_optional(ctl, "ca.crl") : NULL;
-    char *text, *error = NULL, date[DATE_BYTES];
+    const char *lists = ca != nullptr ? read_optional(ctl, "ca.crl") : nullptr;
+    char *text, *error = nullptr, date[DATE_BYTES];
     const struct cert_info *old, *new;
 
-    if (lists == NULL || (old = read_certificate(ctl, path, &text)) == NULL) {
+    if (lists == nullptr || (old = read_certificate(ctl, path, &text)) == nullptr) {
         return CTL_FAILED;
     }
-    if (second_part(text) != NULL) {
+    if (second_part(text) != nullptr) {
         return ctl_error(ctl,
                          "%s: the file must contain exactly one certificate "
                          "and no private key",
@@ -455,11 +455,11 @@ static int renew_with(struct ctl *ctl, const char *path, char **hosts, size_t n)
     }
     text = cert_add_hosts(text, ca, valid_s(ctl, old->uses),
                           (const char *const *)hosts, n, &error);
-    if (text == NULL) {
+    if (text == nullptr) {
         return fail_with(ctl, path, error);
     }
     new = info_of(ctl, path, ctl_keep(ctl, text));
-    ASSERT(new != NULL);
+    ASSERT(new != nullptr);
     if (record_renewal(ctl, old, new) != CTL_OK ||
         replace_file(ctl, path, text) != CTL_OK) {
         return CTL_FAILED;
@@ -471,7 +471,7 @@ static int renew_with(struct ctl *ctl, const char *path, char **hosts, size_t n)
 
 static int renew(struct ctl *ctl, const char *path)
 {
-    return renew_with(ctl, path, NULL, 0);
+    return renew_with(ctl, path, nullptr, 0);
 }
 
 /* Calls run for each argument. The exit code is that of the last file that
@@ -512,17 +512,17 @@ static int run_add_host(struct ctl *ctl)
 static int revoke_key(struct ctl *ctl, const struct cert_info *info)
 {
     const char *renewals = read_optional(ctl, "ca.renewed");
-    char **lines, **serials = NULL;
+    char **lines, **serials = nullptr;
     size_t n_lines, n = 0;
 
-    if (renewals == NULL) {
+    if (renewals == nullptr) {
         return CTL_FAILED;
     }
     lines = ctl_split(ctl, renewals, "\n", &n_lines);
     ARRAY_APPEND(serials, n, info->serial);
     for (size_t i = 0; i < n_lines; i++) {
         if (strcmp(strsep(&lines[i], " "), info->key_hash) == 0 &&
-            lines[i] != NULL) {
+            lines[i] != nullptr) {
             ARRAY_APPEND(serials, n, lines[i]);
         }
     }
@@ -535,7 +535,7 @@ static int revoke_file(struct ctl *ctl, const char *path)
     const struct cert_info *ca = read_certificate(ctl, "ca.crt", &cas), *info;
     int code = CTL_FAILED;
 
-    if (ca == NULL || (info = read_certificate(ctl, path, &text)) == NULL) {
+    if (ca == nullptr || (info = read_certificate(ctl, path, &text)) == nullptr) {
         return CTL_FAILED;
     }
     if (info->uses == CERT_CA) {
@@ -547,7 +547,7 @@ static int revoke_file(struct ctl *ctl, const char *path)
     } else if ((code = revoke_key(ctl, info)) == CTL_OK) {
         fprintf(ctl->out, "revoked %s; copy ca.crl to all servers\n", path);
     }
-    if (second_part(cas) != NULL) {
+    if (second_part(cas) != nullptr) {
         fputs(
             "Certificates issued by the old CA cannot be revoked individually; "
             "'pawlctl cert drop-old-ca' invalidates all of them.\n",
@@ -589,18 +589,18 @@ static int run_replace_ca(struct ctl *ctl)
 {
     const struct cert_request r = ca_request(ctl);
     struct cert *new = new_cert(ctl);
-    char *old, *error = NULL;
+    char *old, *error = nullptr;
     int code;
 
-    if (read_certificate(ctl, "ca.crt", &old) == NULL) {
+    if (read_certificate(ctl, "ca.crt", &old) == nullptr) {
         return CTL_FAILED;
     }
-    if (second_part(old) != NULL) {
+    if (second_part(old) != nullptr) {
         return ctl_error(ctl,
                          "ca.crt already contains two CAs; finish the current "
                          "rotation with 'pawlctl cert drop-old-ca'");
     }
-    code = cert_create(&r, NULL, new, &error) ? save_new_ca(ctl, new, old)
+    code = cert_create(&r, nullptr, new, &error) ? save_new_ca(ctl, new, old)
                                               : fail_with(ctl, "ca.crt", error);
     if (code == CTL_OK) {
         fprintf(ctl->out,
@@ -622,18 +622,18 @@ static bool is_unused(struct ctl *ctl, const char *old_ca)
 {
     const char *lists = read_optional(ctl, "ca.crl");
     const struct cert_info *ca =
-        lists != NULL ? info_of(ctl, "the second certificate in ca.crt", old_ca)
-                      : NULL;
+        lists != nullptr ? info_of(ctl, "the second certificate in ca.crt", old_ca)
+                      : nullptr;
     glob_t files = {};
-    bool is_unused = ca != NULL;
+    bool is_unused = ca != nullptr;
 
-    (void)glob("*.crt", 0, NULL, &files); /* a failure leaves files empty */
-    for (size_t i = 0; ca != NULL && i < files.gl_pathc; i++) {
+    (void)glob("*.crt", 0, nullptr, &files); /* a failure leaves files empty */
+    for (size_t i = 0; ca != nullptr && i < files.gl_pathc; i++) {
         const char *text = ctl_keep(ctl, read_file(files.gl_pathv[i]));
         const struct cert_info *info =
-            text != NULL ? info_of(ctl, NULL, text) : NULL;
+            text != nullptr ? info_of(ctl, nullptr, text) : nullptr;
 
-        if (info != NULL && info->uses != CERT_CA &&
+        if (info != nullptr && info->uses != CERT_CA &&
             strcmp(info->issuer, ca->subject) == 0 &&
             !cert_is_revoked(text, lists)) {
             ctl_error(
@@ -652,11 +652,11 @@ static int run_drop_old_ca(struct ctl *ctl)
 {
     char *cas, *old;
 
-    if (read_certificate(ctl, "ca.crt", &cas) == NULL) {
+    if (read_certificate(ctl, "ca.crt", &cas) == nullptr) {
         return CTL_FAILED;
     }
     old = second_part(cas);
-    if (old == NULL) {
+    if (old == nullptr) {
         return ctl_error(ctl, "ca.crt contains only one CA");
     }
     if (!is_unused(ctl, old)) {
@@ -707,7 +707,7 @@ static void describe_certificate(struct ctl_printer *p, const void *result)
 {
     const struct shown *s = result;
     const struct cert_info *i = s->info;
-    int64_t left_s = i->ends - (int64_t)time(NULL);
+    int64_t left_s = i->ends - (int64_t)time(nullptr);
     int64_t days = (left_s < 0 ? -left_s : left_s) / DAY_S;
     char fingerprint[96], date[DATE_BYTES];
     char *expiry = mem_printf(
@@ -715,18 +715,18 @@ static void describe_certificate(struct ctl_printer *p, const void *result)
         date_text(date, i->ends), days == 0 ? "less than " : "",
         days == 0 ? 1 : days, days > 1 ? "s" : "", left_s < 0 ? "ago" : "left");
     const struct ctl_field fields[] = {
-        {"file", NULL, CTL_TEXT(s->path)},
-        {"subject", NULL, CTL_TEXT(i->subject), .json = CTL_ALWAYS},
-        {"hosts", NULL, CTL_TEXTS(s->hosts, s->n_hosts, NULL),
+        {"file", nullptr, CTL_TEXT(s->path)},
+        {"subject", nullptr, CTL_TEXT(i->subject), .json = CTL_ALWAYS},
+        {"hosts", nullptr, CTL_TEXTS(s->hosts, s->n_hosts, nullptr),
          .json = CTL_ALWAYS},
-        {"all_hosts", NULL, CTL_TEXT(i->hosts), .json = CTL_NEVER},
-        {"use", NULL, CTL_TEXT(uses_text(i->uses))},
-        {"issuer", NULL, CTL_TEXT(i->issuer), .json = CTL_ALWAYS},
-        {"serial", NULL, CTL_TEXT(i->serial), .json = CTL_ALWAYS},
-        {"begins", NULL, CTL_NUMBER(i->begins), .json = CTL_ALWAYS},
-        {"expires", NULL, CTL_NUMBER(i->ends), .json = CTL_ALWAYS},
-        {"expiry", NULL, CTL_TEXT(expiry), .json = CTL_NEVER},
-        {"sha256", NULL,
+        {"all_hosts", nullptr, CTL_TEXT(i->hosts), .json = CTL_NEVER},
+        {"use", nullptr, CTL_TEXT(uses_text(i->uses))},
+        {"issuer", nullptr, CTL_TEXT(i->issuer), .json = CTL_ALWAYS},
+        {"serial", nullptr, CTL_TEXT(i->serial), .json = CTL_ALWAYS},
+        {"begins", nullptr, CTL_NUMBER(i->begins), .json = CTL_ALWAYS},
+        {"expires", nullptr, CTL_NUMBER(i->ends), .json = CTL_ALWAYS},
+        {"expiry", nullptr, CTL_TEXT(expiry), .json = CTL_NEVER},
+        {"sha256", nullptr,
          CTL_TEXT(fingerprint_text(fingerprint, i->fingerprint))},
         {},
     };
@@ -743,7 +743,7 @@ static int show(struct ctl *ctl, const char *path)
     char *text;
     struct shown s = {.path = path, .info = read_certificate(ctl, path, &text)};
 
-    if (s.info == NULL) {
+    if (s.info == nullptr) {
         return CTL_FAILED;
     }
     s.hosts = ctl_split(ctl, s.info->hosts, ", ", &s.n_hosts);

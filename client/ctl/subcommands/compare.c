@@ -141,7 +141,7 @@ static enum pawl_status list_names(struct arena *arena, struct pawl *p,
                                    struct names *to)
 {
     ProtobufCMessage *r;
-    enum pawl_status st = ctl_call(p, method, NULL, &r);
+    enum pawl_status st = ctl_call(p, method, nullptr, &r);
     struct ctl_field list =
         st == PAWL_OK ? ctl_field_of(r, field) : (struct ctl_field){};
 
@@ -167,7 +167,7 @@ static bool read_summary(struct comparison *c, const struct store *s,
     if (!succeeded(c, s, pawl_get(s->pawl, pawl_text(""), &all, &to->keys))) {
         return false;
     }
-    st = ctl_call(s->pawl, "Auth/AuthStatus", NULL, &to->auth);
+    st = ctl_call(s->pawl, "Auth/AuthStatus", nullptr, &to->auth);
     ctl_defer(c->ctl, pawl_free, to->keys);
     ctl_defer(c->ctl, pawl_free, to->auth);
     return (st == PAWL_UNSUPPORTED || succeeded(c, s, st)) &&
@@ -204,28 +204,28 @@ static const char *what_changed(const struct summary *a,
         return "leases";
     }
     if (!has_same_names(a, b, USERS) || !has_same_names(a, b, ROLES) ||
-        (a->auth != NULL && b->auth != NULL &&
+        (a->auth != nullptr && b->auth != nullptr &&
          (a->auth->authrevision != b->auth->authrevision ||
           a->auth->enabled != b->auth->enabled))) {
         return "users or roles";
     }
-    return NULL;
+    return nullptr;
 }
 
 static bool has_changed(struct comparison *c, const struct store *s)
 {
     struct summary after = {};
     const char *what =
-        read_summary(c, s, &after) ? what_changed(&s->before, &after) : NULL;
+        read_summary(c, s, &after) ? what_changed(&s->before, &after) : nullptr;
 
-    if (what != NULL) {
+    if (what != nullptr) {
         ctl_error(c->ctl,
                   "the %s of the %s store changed during the comparison, so "
                   "the result is inconclusive. Run 'pawlctl freeze' to stop "
                   "writes to that store.",
                   what, s->label);
     }
-    return what != NULL;
+    return what != nullptr;
 }
 
 static void compare_summaries(struct comparison *c)
@@ -241,7 +241,7 @@ static void compare_summaries(struct comparison *c)
                "%" PRId64 " in the first store, %" PRId64 " in the second",
                a->keys->header.revision, b->keys->header.revision);
     }
-    if (a->auth == NULL || b->auth == NULL) {
+    if (a->auth == nullptr || b->auth == nullptr) {
         fprintf(c->ctl->err, "The authentication status was not compared, "
                              "because etcd 3.4 does not report it.\n");
     } else if (a->auth->enabled != b->auth->enabled) {
@@ -296,7 +296,7 @@ static const struct pawl_kv *pair_before(const struct pawl_get_result *page,
     return i < page->n_kvs &&
                    (end.size == 0 || compare_bytes(page->kvs[i].key, end) < 0)
                ? &page->kvs[i]
-               : NULL;
+               : nullptr;
 }
 
 /* Compares the keys before end. Returns how many the first store has. */
@@ -311,10 +311,10 @@ static size_t compare_pages(struct comparison *c,
         const struct pawl_kv *b = pair_before(pages[1], j, end);
         int order;
 
-        if (a == NULL && b == NULL) {
+        if (a == nullptr && b == nullptr) {
             return i;
         }
-        order = a == NULL ? 1 : b == NULL ? -1 : compare_bytes(a->key, b->key);
+        order = a == nullptr ? 1 : b == nullptr ? -1 : compare_bytes(a->key, b->key);
         if (order < 0) {
             report(c, "key", a->key, "only in the first store");
         } else if (order > 0) {
@@ -375,7 +375,7 @@ static struct pawl_get_result *read_page(struct comparison *c,
 
 static bool is_pawl(struct pawl *p)
 {
-    return ctl_call_endpoint(p, 0, "Maintenance/Stats", NULL, NULL) !=
+    return ctl_call_endpoint(p, 0, "Maintenance/Stats", nullptr, nullptr) !=
            PAWL_UNSUPPORTED;
 }
 
@@ -395,14 +395,14 @@ static void compare_keys(struct comparison *c)
     buffer_append(&next, "", 1); /* the lowest key: one zero byte */
     do {
         struct pawl_bytes from = {next.data, next.size}, end = {};
-        struct pawl_get_result *pages[2] = {NULL, NULL};
+        struct pawl_get_result *pages[2] = {nullptr, nullptr};
 
         pages[lead] = read_page(c, &c->stores[lead], from, &end, &limit);
-        if (pages[lead] != NULL) {
+        if (pages[lead] != nullptr) {
             pages[other] = read_page(c, &c->stores[other], from, &end, &limit);
         }
         next.size = 0;
-        if (pages[other] != NULL) {
+        if (pages[other] != nullptr) {
             done += compare_pages(c, pages, end);
             show_progress(c, "key", done,
                           (size_t)c->stores[0].before.keys->count);
@@ -456,7 +456,7 @@ static enum pawl_status describe_user(struct pawl *p, char *name, FILE *out)
 {
     Etcdserverpb__AuthUserGetResponse *r;
     enum pawl_status st =
-        ctl_call_words(p, "Auth/UserGet", (char *[]){name, NULL}, &r);
+        ctl_call_words(p, "Auth/UserGet", (char *[]){name, nullptr}, &r);
 
     if (st != PAWL_OK) {
         return st;
@@ -491,7 +491,7 @@ static enum pawl_status describe_role(struct pawl *p, char *name, FILE *out)
     if (strcmp(name, "root") == 0) {
         return PAWL_OK;
     }
-    st = ctl_call_words(p, "Auth/RoleGet", (char *[]){name, NULL}, &r);
+    st = ctl_call_words(p, "Auth/RoleGet", (char *[]){name, nullptr}, &r);
     if (st != PAWL_OK) {
         return st;
     }
@@ -551,8 +551,8 @@ static void compare_items(struct comparison *c, enum kind k)
     char *const *a = first->names[k].sorted;
     char *const *b = c->stores[1].before.names[k].sorted;
 
-    while (c->status == PAWL_OK && (*a != NULL || *b != NULL)) {
-        int order = *a == NULL ? 1 : *b == NULL ? -1 : strcmp(*a, *b);
+    while (c->status == PAWL_OK && (*a != nullptr || *b != nullptr)) {
+        int order = *a == nullptr ? 1 : *b == nullptr ? -1 : strcmp(*a, *b);
 
         if (order < 0) {
             report(c, kinds[k].noun, pawl_text(*a), "only in the first store");
@@ -618,7 +618,7 @@ static int run_compare(struct ctl *ctl)
     int code;
 
     ctl->options.endpoints = ctl->arguments[0];
-    ctl->options.discovery_srv = NULL;
+    ctl->options.discovery_srv = nullptr;
     code = ctl_open(ctl);
     if (code != CTL_OK) {
         return code;
@@ -626,8 +626,8 @@ static int run_compare(struct ctl *ctl)
     o = ctl_pawl_options(ctl, ctl->arguments[1]);
     c.stores[0].pawl = ctl->pawl;
     c.stores[1].pawl = pawl_open(&o, error);
-    if (c.stores[1].pawl == NULL) {
-        return ctl_usage(ctl, NULL, "%s", error);
+    if (c.stores[1].pawl == nullptr) {
+        return ctl_usage(ctl, nullptr, "%s", error);
     }
     arena_init(&c.arena);
     code = compare_stores(&c);
@@ -637,7 +637,7 @@ static int run_compare(struct ctl *ctl)
 }
 
 const struct ctl_subcommand ctl_compare_subcommands[] = {
-    {"compare", NULL, "ENDPOINTS ENDPOINTS", "check that two stores are equal",
+    {"compare", nullptr, "ENDPOINTS ENDPOINTS", "check that two stores are equal",
      "Each store can be pawl or etcd. Compares the revision; all keys with\n"
      "their values, revisions, versions and leases; leases with their\n"
      "granted TTLs and keys; and users and roles. Old revisions and\n"

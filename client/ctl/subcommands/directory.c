@@ -39,11 +39,11 @@ static int check_link(struct ctl *ctl, const char *link, const char *root)
     char target[PATH_MAX];
     bool is_below_root;
 
-    if (realpath(link, target) == NULL) {
+    if (realpath(link, target) == nullptr) {
         return ctl_error(ctl, "%s: %s", link, strerror(errno));
     }
     is_below_root = strncmp(target, root, n) == 0 && target[n] == '/';
-    if (!is_below_root || strstr(target + n, "/.git") != NULL) {
+    if (!is_below_root || strstr(target + n, "/.git") != nullptr) {
         return ctl_error(ctl,
                          "nothing was changed: the symbolic link %s points "
                          "outside the imported files, to %s",
@@ -129,22 +129,22 @@ static int check_version(struct ctl *ctl, FTSENT *directory)
  * files that were not read. */
 int ctl_import_directory(struct ctl *ctl)
 {
-    char *roots[] = {ctl->arguments[0], NULL};
+    char *roots[] = {ctl->arguments[0], nullptr};
     char root[PATH_MAX];
     FTS *walk;
     FTSENT *f;
     int code;
 
-    if (realpath(roots[0], root) == NULL) {
+    if (realpath(roots[0], root) == nullptr) {
         return ctl_error(ctl, "%s: %s", roots[0], strerror(errno));
     }
     code = check_path(ctl, roots[0], root);
     if (code != CTL_OK) {
         return code;
     }
-    walk = fts_open(roots, FTS_PHYSICAL | FTS_NOCHDIR, NULL);
-    ASSERT(walk != NULL); /* fails only without memory */
-    for (errno = 0; code == CTL_OK && (f = fts_read(walk)) != NULL; errno = 0) {
+    walk = fts_open(roots, FTS_PHYSICAL | FTS_NOCHDIR, nullptr);
+    ASSERT(walk != nullptr); /* fails only without memory */
+    for (errno = 0; code == CTL_OK && (f = fts_read(walk)) != nullptr; errno = 0) {
         const char *relative = f->fts_path + strlen(roots[0]);
 
         if (f->fts_level > 0 && is_ignored(f->fts_name)) {

@@ -56,10 +56,10 @@ static enum pawl_status query(const struct ctl *ctl, struct pawl *p,
     }
     /* Each result stays NULL if its request fails. etcd does not report
      * problems. */
-    (void)ctl_call_endpoint(p, 0, "Maintenance/ClusterStats", NULL,
+    (void)ctl_call_endpoint(p, 0, "Maintenance/ClusterStats", nullptr,
                             &a->problems);
     if (!a->status->islearner) {
-        (void)ctl_call_endpoint(p, 0, "Cluster/MemberList", NULL, &a->members);
+        (void)ctl_call_endpoint(p, 0, "Cluster/MemberList", nullptr, &a->members);
     }
     return st;
 }
@@ -77,7 +77,7 @@ static struct ctl_answers query_all(struct doctor *d)
 
 static bool is_from(const struct ctl_answer *a, const Etcdserverpb__Member *m)
 {
-    return (a->status != NULL && a->status->header->member_id == m->id) ||
+    return (a->status != nullptr && a->status->header->member_id == m->id) ||
            ctl_advertises(m, a->endpoint);
 }
 
@@ -85,7 +85,7 @@ static bool is_from(const struct ctl_answer *a, const Etcdserverpb__Member *m)
 static Etcdserverpb__MemberListResponse member_list(const struct doctor *d)
 {
     for (size_t i = 0; i < d->n_answers; i++) {
-        if (d->answers[i]->members != NULL) {
+        if (d->answers[i]->members != nullptr) {
             return *d->answers[i]->members;
         }
     }
@@ -174,7 +174,7 @@ static bool has(const struct doctor *d, const char *check, uint64_t member)
  */
 static int rank(const struct ctl_answer *a)
 {
-    if (a == NULL || a->problems == NULL) {
+    if (a == nullptr || a->problems == nullptr) {
         return 0;
     }
     return a->code != PAWL_OK                                  ? 1
@@ -188,7 +188,7 @@ static int rank(const struct ctl_answer *a)
 static void add_links(struct doctor *d,
                       const Pawl__V1__ClusterStatsResponse *problems)
 {
-    for (size_t i = 0; problems != NULL && i < problems->n_problems; i++) {
+    for (size_t i = 0; problems != nullptr && i < problems->n_problems; i++) {
         if (strcmp(problems->problems[i]->check, "link") == 0) {
             add(d, *problems->problems[i]);
         }
@@ -203,11 +203,11 @@ static void add_cluster_problems(struct doctor *d)
         d->read_succeeded |= a->code == PAWL_OK;
         d->source = rank(a) > rank(d->source) ? a : d->source;
     }
-    if (d->source != NULL) {
+    if (d->source != nullptr) {
         d->oldest_revision = d->source->problems->oldest_revision;
         d->oldest_time_s = d->source->problems->oldest_time;
     }
-    for (size_t i = 0; d->source != NULL && i < d->source->problems->n_problems;
+    for (size_t i = 0; d->source != nullptr && i < d->source->problems->n_problems;
          i++) {
         add(d, *d->source->problems->problems[i]);
     }
@@ -278,7 +278,7 @@ static int message_length(const char *error)
 {
     const char *last = strrchr(error, '(');
     bool has_attempts =
-        last != NULL && last > error && strstr(last, " attempt") != NULL;
+        last != nullptr && last > error && strstr(last, " attempt") != nullptr;
 
     return (int)(has_attempts ? (size_t)(last - 1 - error) : strlen(error));
 }
@@ -291,7 +291,7 @@ static const char *title_of(struct doctor *d, const char *name, enum symptom s,
     const char *words = s == SYMPTOM_NO_LEADER ? "no leader" : what;
     const char *found = strstr(error, words);
 
-    if (found != NULL) {
+    if (found != nullptr) {
         const char *rest = found + strlen(words);
 
         return TEXT("%s %s%.*s", name, what, message_length(rest), rest);
@@ -311,7 +311,7 @@ static const Etcdserverpb__Member *member_of(const struct doctor *d,
             return all.members[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Adds the problem of an endpoint that has failed, unless the cluster has
@@ -324,15 +324,15 @@ static void add_failure(struct doctor *d, const struct ctl_answer *a,
     enum symptom s =
         (enum symptom)__builtin_ctz(a->symptoms | 1U << N_SYMPTOMS);
     const char *title =
-        m != NULL ? title_of(d, m->name, s, a->error)
+        m != nullptr ? title_of(d, m->name, s, a->error)
                   : title_of(d, a->endpoint, s,
                              ctl_without_endpoint(a->error, a->endpoint));
     Pawl__V1__Problem p =
         problem(d->read_succeeded ? SEVERITY(WARNING) : SEVERITY(ERROR),
                 diagnoses[s].check, title, diagnoses[s].advice);
-    bool is_down = m != NULL && has(d, "member", m->id);
+    bool is_down = m != nullptr && has(d, "member", m->id);
 
-    if (a->status != NULL ? d->source != NULL && has(d, "quorum", 0)
+    if (a->status != nullptr ? d->source != nullptr && has(d, "quorum", 0)
                           : is_down && s == N_SYMPTOMS) {
         return;
     }
@@ -344,8 +344,8 @@ static void add_failure(struct doctor *d, const struct ctl_answer *a,
                            "cannot be verified. Add the URL to --endpoints.";
     }
     /* A learner rejects logins, which is not a fault. */
-    if (d->source != NULL &&
-        strstr(a->error, status_text(ST_NOT_SUPPORTED_FOR_LEARNER)) != NULL) {
+    if (d->source != nullptr &&
+        strstr(a->error, status_text(ST_NOT_SUPPORTED_FOR_LEARNER)) != nullptr) {
         return;
     }
     /*
@@ -353,13 +353,13 @@ static void add_failure(struct doctor *d, const struct ctl_answer *a,
      * running. It was not among --endpoints, so this machine may not be meant
      * to reach it.
      */
-    if (!is_explicit && a->status == NULL && d->source != NULL && !is_down) {
+    if (!is_explicit && a->status == nullptr && d->source != nullptr && !is_down) {
         p.severity = SEVERITY(NOTE);
         if (s == N_SYMPTOMS) {
             p.advice = (char *)UNREACHABLE_ADVICE;
         }
     }
-    p.member = m != NULL ? m->id : 0;
+    p.member = m != nullptr ? m->id : 0;
     add(d, p);
 }
 
@@ -384,7 +384,7 @@ static void add_status_errors(struct doctor *d, const struct ctl_answer *a)
 
 static void add_endpoint_problems(struct doctor *d)
 {
-    const struct ctl_answer *first = NULL; /* the first answer with a status */
+    const struct ctl_answer *first = nullptr; /* the first answer with a status */
 
     for (size_t i = 0; i < d->n_answers; i++) {
         const struct ctl_answer *a = d->answers[i];
@@ -392,13 +392,13 @@ static void add_endpoint_problems(struct doctor *d)
         if (a->code != PAWL_OK) {
             add_failure(d, a, i < d->n_explicit);
         }
-        if (a->status == NULL) {
+        if (a->status == nullptr) {
             continue;
         }
-        if (d->source == NULL) {
+        if (d->source == nullptr) {
             add_status_errors(d, a);
         }
-        first = first != NULL ? first : a;
+        first = first != nullptr ? first : a;
         if (a->status->header->cluster_id !=
             first->status->header->cluster_id) {
             add(d, problem(SEVERITY(ERROR), "cluster",
@@ -422,9 +422,9 @@ static void print_paragraph(FILE *out, const char *text)
     for (size_t width = COLUMNS; *text != '\0';
          width = COLUMNS - strlen(INDENT)) {
         size_t size = strlen(text);
-        const char *space = size > width ? memrchr(text + 1, ' ', width) : NULL;
+        const char *space = size > width ? memrchr(text + 1, ' ', width) : nullptr;
 
-        size = space != NULL ? (size_t)(space - text)
+        size = space != nullptr ? (size_t)(space - text)
                              : strcspn(text, size > width ? " " : "");
         ctl_print_escaped(out, pawl_bytes_of(text, size));
         text += size + strspn(text + size, " ");
@@ -459,7 +459,7 @@ static void describe_problem(struct ctl_printer *p, const void *result)
 {
     const Pawl__V1__Problem *r = result;
     const struct ctl_field more[] = {
-        {"severity", NULL, CTL_TEXT(severities[r->severity])}, {}};
+        {"severity", nullptr, CTL_TEXT(severities[r->severity])}, {}};
 
     ctl_message(p, r, more, "");
 }
@@ -468,13 +468,13 @@ static void describe(struct ctl_printer *p, const void *result)
 {
     const struct doctor *d = result;
     const struct ctl_field fields[] = {
-        {"errors", NULL, CTL_UNSIGNED(d->counts[SEVERITY(ERROR)]),
+        {"errors", nullptr, CTL_UNSIGNED(d->counts[SEVERITY(ERROR)]),
          .json = CTL_ALWAYS},
-        {"warnings", NULL, CTL_UNSIGNED(d->counts[SEVERITY(WARNING)]),
+        {"warnings", nullptr, CTL_UNSIGNED(d->counts[SEVERITY(WARNING)]),
          .json = CTL_ALWAYS},
-        {"oldest_revision", NULL, CTL_NUMBER(d->oldest_revision)},
-        {"oldest_time", NULL, CTL_TIME(d->oldest_time_s)},
-        {"problems", NULL,
+        {"oldest_revision", nullptr, CTL_NUMBER(d->oldest_revision)},
+        {"oldest_time", nullptr, CTL_TIME(d->oldest_time_s)},
+        {"problems", nullptr,
          CTL_LIST(d->problems, d->n_problems, describe_problem),
          .json = CTL_ALWAYS},
         {},
@@ -492,7 +492,7 @@ static int run_doctor(struct ctl *ctl)
 
     arena_init(&d.arena);
     d.n_explicit = given.n;
-    ctl->pawl = NULL;
+    ctl->pawl = nullptr;
     others = query_other_members(&d);
     add_cluster_problems(&d);
     add_endpoint_problems(&d);
@@ -513,7 +513,7 @@ static int run_doctor(struct ctl *ctl)
 }
 
 const struct ctl_subcommand ctl_doctor_subcommands[] = {
-    {"doctor", NULL, "", "diagnose problems in the cluster",
+    {"doctor", nullptr, "", "diagnose problems in the cluster",
      "Checks quorum, members, peer links, replication lag, disks, memory,\n"
      "certificates, open ports, clocks, versions and backups. It needs only\n"
      "one endpoint, works without a quorum, and changes nothing. Exits with\n"

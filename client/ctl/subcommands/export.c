@@ -73,7 +73,7 @@ static int run_export(struct ctl *ctl)
 }
 
 const struct ctl_subcommand ctl_export_subcommands[] = {
-    {"export", NULL, "PREFIX", "print keys as JSON, for import",
+    {"export", nullptr, "PREFIX", "print keys as JSON, for import",
      "Prints one line per key, in key order, all from the same revision.\n"
      "Binary data is base64-encoded. Keys that are attached to a lease,\n"
      "such as locks, are omitted.\n",

@@ -25,19 +25,19 @@ static void describe_guard(struct ctl_printer *p, const void *result)
 {
     const Pawl__V1__Guard *g = result;
     const struct ctl_field columns[] = {
-        {NULL, "PREFIX", CTL_BYTES(ctl_bytes_of(g->prefix))},
-        {NULL, "LOCK", CTL_BYTES(ctl_bytes_of(g->lock))},
+        {nullptr, "PREFIX", CTL_BYTES(ctl_bytes_of(g->prefix))},
+        {nullptr, "LOCK", CTL_BYTES(ctl_bytes_of(g->lock))},
         {},
     };
 
-    ctl_message(p, g, columns, NULL);
+    ctl_message(p, g, columns, nullptr);
 }
 
 static void describe_list(struct ctl_printer *p, const void *result)
 {
     const Pawl__V1__ListGuardsResponse *r = result;
     const struct ctl_field more[] = {
-        {"guards", NULL, CTL_MESSAGES(r->guards, r->n_guards, describe_guard),
+        {"guards", nullptr, CTL_MESSAGES(r->guards, r->n_guards, describe_guard),
          .json = CTL_ALWAYS},
         {},
     };

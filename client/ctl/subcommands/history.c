@@ -86,7 +86,7 @@ static size_t add_page(struct history *h, const struct pawl_bytes *keys,
                                 .change = r->changes[i]};
 
         if (h->n > 0 && h->entries[h->n - 1].key.data == e.key.data &&
-            e.change.kv != NULL) {
+            e.change.kv != nullptr) {
             h->entries[h->n - 1].previous = e.change.kv->value;
         }
         ARRAY_PUSH(h->entries, h->n, h->capacity, e);
@@ -275,7 +275,7 @@ static char *value_cell(const struct entry *e)
     size_t size;
     FILE *out = ctl_memstream(&text, &size);
 
-    if (kv == NULL) {
+    if (kv == nullptr) {
         ctl_print_escaped(out, pawl_text(e->change.reason));
     } else if (ctl_has_lines(e->previous, kv->value)) {
         fprintf(out, "(text, %zu bytes)\n", kv->value.size);
@@ -295,29 +295,29 @@ static void describe_change(struct ctl_printer *p, const void *result)
 {
     const struct entry *e = result;
     const struct pawl_change *c = &e->change;
-    char *cell = p->format == CTL_TABLE ? value_cell(e) : NULL;
+    char *cell = p->format == CTL_TABLE ? value_cell(e) : nullptr;
     const struct ctl_field fields[] = {
         {"revision", "REVISION", CTL_NUMBER(c->revision)},
         {"time", "TIME", CTL_TIME(c->time_s)},
-        {"user", NULL, CTL_TEXT(c->user)},
-        {NULL, "USER", CTL_TEXT(c->user[0] != '\0' ? c->user : "-")},
-        {"deleted", NULL, CTL_BOOL(c->kv == NULL)},
-        {NULL, "CHANGE",
-         CTL_TEXT(c->kv == NULL         ? "deleted"
+        {"user", nullptr, CTL_TEXT(c->user)},
+        {nullptr, "USER", CTL_TEXT(c->user[0] != '\0' ? c->user : "-")},
+        {"deleted", nullptr, CTL_BOOL(c->kv == nullptr)},
+        {nullptr, "CHANGE",
+         CTL_TEXT(c->kv == nullptr         ? "deleted"
                   : c->kv->version == 1 ? "created"
                                         : "changed")},
-        {"key", p->options->prefix ? "KEY" : NULL, CTL_BYTES(e->key)},
-        {NULL, "VALUE",
-         CTL_BYTES(cell != NULL    ? pawl_text(cell)
-                   : c->kv != NULL ? c->kv->value
+        {"key", p->options->prefix ? "KEY" : nullptr, CTL_BYTES(e->key)},
+        {nullptr, "VALUE",
+         CTL_BYTES(cell != nullptr    ? pawl_text(cell)
+                   : c->kv != nullptr ? c->kv->value
                                    : pawl_text(c->reason)),
          .is_verbatim = true, .is_value = true},
-        {"reason", NULL, CTL_TEXT(c->reason)},
-        {"kv", NULL, CTL_RECORD(c->kv, ctl_kv)},
+        {"reason", nullptr, CTL_TEXT(c->reason)},
+        {"kv", nullptr, CTL_RECORD(c->kv, ctl_kv)},
         {},
     };
 
-    ctl_record(p, fields, NULL);
+    ctl_record(p, fields, nullptr);
     free(cell);
 }
 
@@ -326,11 +326,11 @@ static void describe_history(struct ctl_printer *p, const void *result)
     const struct history *h = result;
     const struct ctl_field fields[] = {
         {CTL_HEADER(h)},
-        {"changes", NULL, CTL_LIST(h->entries, h->n, describe_change),
+        {"changes", nullptr, CTL_LIST(h->entries, h->n, describe_change),
          .json = CTL_ALWAYS},
-        {"more", NULL, CTL_BOOL(h->more)},
-        {"compact_revision", NULL, CTL_NUMBER(h->compact_revision)},
-        {"compact_time", NULL, CTL_TIME(h->compact_time_s)},
+        {"more", nullptr, CTL_BOOL(h->more)},
+        {"compact_revision", nullptr, CTL_NUMBER(h->compact_revision)},
+        {"compact_time", nullptr, CTL_TIME(h->compact_time_s)},
         {},
     };
 
@@ -384,7 +384,7 @@ static int prepare_diff(struct ctl *ctl)
 static void hint_at_history_start(struct ctl *ctl, enum pawl_status st)
 {
     const struct pawl_history_options o = {.limit = 1};
-    struct pawl_history_result *r = NULL;
+    struct pawl_history_result *r = nullptr;
 
     if (st == PAWL_OUT_OF_RANGE &&
         pawl_history(ctl->pawl, pawl_text(ctl->arguments[0]), &o, &r) ==
@@ -486,7 +486,7 @@ static int run_revert(struct ctl *ctl)
 {
     const struct ctl_revert_options o = {.prefix = ctl->options.prefix,
                                          .fence = ctl_fence(ctl)};
-    struct ctl_sync_result *r = NULL;
+    struct ctl_sync_result *r = nullptr;
     enum pawl_status st = ctl_find_revision(ctl, &ctl->options.to);
     bool deletes_all = false;
     int code;
@@ -512,21 +512,21 @@ static int run_revert(struct ctl *ctl)
 }
 
 const struct ctl_subcommand ctl_history_subcommands[] = {
-    {"history", NULL, "KEY", "print the change history of a key",
+    {"history", nullptr, "KEY", "print the change history of a key",
      "Prints the newest change first. For multi-line text, only the changed\n"
      "lines are printed. Times are local, from the leader's clock. Changes\n"
      "are kept until they are compacted: by default for at least an hour,\n"
      "and longer while there is space.\n",
      .min = 1, .max = 1, .expected = "a key",
      .flags = {CTL_FLAG(prefix), CTL_FLAG(limit)}, .run = run_history},
-    {"diff", NULL, "PREFIX FROM [TO]", "compare keys between two revisions",
+    {"diff", nullptr, "PREFIX FROM [TO]", "compare keys between two revisions",
      "FROM and TO are revisions, or times such as 10m, 3d or 2026-01-31. TO\n"
      "defaults to the latest revision. Lines marked - show the value at\n"
      "FROM, and lines marked + the value at TO. Text is compared line by\n"
      "line, as by 'diff -u'.\n",
      .min = 2, .max = 3, .expected = "a prefix, and one or two revisions",
      .prepare = prepare_diff, .flags = {CTL_FLAG(exit_code)}, .run = run_diff},
-    {"revert", NULL, "KEY", "restore keys to an earlier revision",
+    {"revert", nullptr, "KEY", "restore keys to an earlier revision",
      "Keys that did not exist at that revision are deleted. The revert is\n"
      "one transaction, or several if the server's limits require it, and\n"
      "stops if a key is modified concurrently. 'pawlctl diff KEY WHEN'\n"

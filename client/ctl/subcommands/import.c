@@ -35,7 +35,7 @@ int ctl_import_read_file(struct ctl *ctl, const char *name)
     FILE *in = fopen(name, "re");
     int code;
 
-    if (in == NULL) {
+    if (in == nullptr) {
         return ctl_error(ctl, "%s: %s", name, strerror(errno));
     }
     free(ctl->input);
@@ -76,12 +76,12 @@ static bool read_padded(struct json_object *item, const char *name,
 
     return json_object_get_string_len(s) % 4 == 0 &&
            read_string(item, name, true, arena, b) &&
-           strpbrk(json_object_get_string(s), "\r\n") == NULL;
+           strpbrk(json_object_get_string(s), "\r\n") == nullptr;
 }
 
 static bool has(struct json_object *object, const char *name)
 {
-    return json_object_object_get_ex(object, name, NULL);
+    return json_object_object_get_ex(object, name, nullptr);
 }
 
 /* Returns a numeric field of the object, or 0 if the field is missing. */
@@ -101,19 +101,19 @@ static const char *read_item(struct json_object *item, enum ctl_source source,
         kv->lease = number_of(item, "lease");
         ok = read_padded(item, "key", a, &kv->key) &&
              (!has(item, "value") || read_padded(item, "value", a, &kv->value));
-        return ok ? NULL : "a base64-encoded key and value";
+        return ok ? nullptr : "a base64-encoded key and value";
     }
     if (source == CTL_FROM_CONSUL) {
         ok = read_string(item, "key", false, a, &kv->key) &&
              read_padded(item, "value", a, &kv->value);
-        return ok ? NULL : "a key and a base64-encoded value";
+        return ok ? nullptr : "a key and a base64-encoded value";
     }
     ok = (read_string(item, "key", false, a, &kv->key) ||
           read_string(item, "key_base64", true, a, &kv->key)) &&
          (read_string(item, "value", false, a, &kv->value) ||
           read_string(item, "value_base64", true, a, &kv->value)) &&
          json_object_object_length(item) == 2;
-    return ok ? NULL
+    return ok ? nullptr
               : "two strings: key or key_base64, and value or value_base64";
 }
 
@@ -136,7 +136,7 @@ static enum ctl_source find_format(struct ctl *ctl, struct json_object *items,
             return CTL_FROM_CONSUL;
         }
         fits_both = fits_both && read_item(item, CTL_FROM_CONSUL,
-                                           &ctl->import->arena, &kv) == NULL;
+                                           &ctl->import->arena, &kv) == nullptr;
         if (fits_both && kv.value.size > 0) {
             has_value = true;
             has_text |= ctl_is_text(kv.value);
@@ -187,7 +187,7 @@ static int read_items(struct ctl *ctl, struct json_object *root)
         const char *expected = read_item(json_object_array_get_idx(items, i),
                                          source, &im->arena, &kv);
 
-        if (expected != NULL) {
+        if (expected != nullptr) {
             return ctl_error(ctl, "nothing was changed: item %zu must have %s",
                              i + 1, expected);
         }
@@ -211,7 +211,7 @@ static unsigned long unit_at(const char *text, const char *end)
         memcpy(digits, text + 2, 4);
     }
     return strspn(digits, "0123456789abcdefABCDEF") == 4
-               ? strtoul(digits, NULL, 16)
+               ? strtoul(digits, nullptr, 16)
                : 0;
 }
 
@@ -258,7 +258,7 @@ static int read_export(struct ctl *ctl)
     size_t line = 1;
     int code;
 
-    if (memchr(ctl->input, 0, ctl->input_size) != NULL) {
+    if (memchr(ctl->input, 0, ctl->input_size) != nullptr) {
         return ctl_error(ctl,
                          "nothing was changed: the input is UTF-16 or binary; "
                          "convert UTF-16 with 'iconv -f UTF-16 -t UTF-8'");
@@ -272,10 +272,10 @@ static int read_export(struct ctl *ctl)
     root = json_parse_strictly(
         (struct slice){(const uint8_t *)ctl->input, ctl->input_size},
         JSON_TOKENER_DEFAULT_DEPTH, JSON_TOKENER_VALIDATE_UTF8, &failure);
-    for (size_t i = 0; failure.what != NULL && i < failure.at; i++) {
+    for (size_t i = 0; failure.what != nullptr && i < failure.at; i++) {
         line += ctl->input[i] == '\n';
     }
-    code = failure.what == NULL
+    code = failure.what == nullptr
                ? read_items(ctl, root)
                : ctl_error(ctl,
                            "nothing was changed: line %zu: %s; expected a JSON "
@@ -314,7 +314,7 @@ static int read_source(struct ctl *ctl, const char *name, const char *prefix)
         code = ctl_read_input(ctl, stdin, "standard input", FILE_BYTES_MAX);
     } else if (stat(name, &s) != 0 || !S_ISDIR(s.st_mode)) {
         code = ctl_import_read_file(ctl, name);
-    } else if (prefix == NULL) {
+    } else if (prefix == nullptr) {
         return ctl_usage(ctl, ctl->subcommand,
                          "PREFIX is required when importing a directory");
     } else if (ctl->options.source != CTL_FROM_UNKNOWN) {
@@ -345,7 +345,7 @@ static bool is_empty(const struct ctl_import *im)
 /* The whole input is read and parsed before a server is contacted. */
 static int prepare_import(struct ctl *ctl)
 {
-    const char *prefix = ctl->n == 2 ? ctl->arguments[1] : NULL;
+    const char *prefix = ctl->n == 2 ? ctl->arguments[1] : nullptr;
     bool needs_keys = ctl->options.delete_others && !ctl->options.allow_empty;
     int code;
 
@@ -353,7 +353,7 @@ static int prepare_import(struct ctl *ctl)
         return ctl_usage(ctl, ctl->subcommand,
                          "--exit-code requires --dry-run");
     }
-    if (ctl->options.delete_others && prefix == NULL) {
+    if (ctl->options.delete_others && prefix == nullptr) {
         return ctl_usage(ctl, ctl->subcommand, "--delete requires a PREFIX");
     }
     if ((ctl->options.delete_others &&
@@ -394,7 +394,7 @@ static int run_import(struct ctl *ctl)
         .prefix = pawl_text(ctl->n == 2 ? ctl->arguments[1] : ""),
         .delete_others = ctl->options.delete_others,
         .dry_run = ctl->options.dry_run,
-        .on_difference = ctl->options.dry_run ? ctl_print_difference : NULL,
+        .on_difference = ctl->options.dry_run ? ctl_print_difference : nullptr,
         .context = ctl,
         .fence = ctl_fence(ctl),
     };
@@ -406,7 +406,7 @@ static int run_import(struct ctl *ctl)
 }
 
 const struct ctl_subcommand ctl_import_subcommands[] = {
-    {"import", NULL, "[FILE|DIR] [PREFIX]",
+    {"import", nullptr, "[FILE|DIR] [PREFIX]",
      "import keys from a file or directory",
      "FILE is the output of 'pawlctl export', 'consul kv export' or\n"
      "'etcdctl get --prefix -w json'; all its keys must begin with PREFIX.\n"

@@ -126,12 +126,12 @@ struct pawl_bytes ctl_range_end(const struct ctl *ctl)
 enum pawl_status ctl_find_revision(struct ctl *ctl,
                                    struct ctl_history_point *point)
 {
-    struct pawl_revision_result *r = NULL;
+    struct pawl_revision_result *r = nullptr;
     enum pawl_status st = point->time_s != 0
                               ? pawl_revision_at(ctl->pawl, point->time_s, &r)
                               : PAWL_OK;
 
-    point->revision = r != NULL ? r->revision : point->revision;
+    point->revision = r != nullptr ? r->revision : point->revision;
     pawl_free(r);
     return st;
 }
@@ -275,7 +275,7 @@ static int run_del(struct ctl *ctl)
 }
 
 const struct ctl_subcommand ctl_kv_subcommands[] = {
-    {"put", NULL, "KEY [VALUE]", "set the value of a key",
+    {"put", nullptr, "KEY [VALUE]", "set the value of a key",
      "If VALUE is omitted or is -, the value is read from standard input\n"
      "until end of file; empty input is rejected. Put -- before a value\n"
      "that begins with a dash.\n\n"
@@ -289,7 +289,7 @@ const struct ctl_subcommand ctl_kv_subcommands[] = {
      .flags = {CTL_FLAG(lease), CTL_FLAG(prev_kv), CTL_FLAG(ignore_value),
                CTL_FLAG(ignore_lease), CTL_FLAG(key_ttl_s), CTL_FENCE_FLAGS},
      .run = run_put},
-    {"get", NULL, "KEY [END]", "print keys and values",
+    {"get", nullptr, "KEY [END]", "print keys and values",
      "With END, gets all keys from KEY up to, but not including, END. If no\n"
      "key matches, it prints nothing and exits with 0.\n\n"
      "A response is limited to 256 MiB. --stream reads any number of keys\n"
@@ -306,7 +306,7 @@ const struct ctl_subcommand ctl_kv_subcommands[] = {
                CTL_FLAG(max_create_revision), CTL_FLAG(min_revision),
                CTL_FLAG(stream)},
      .run = run_get},
-    {"del", NULL, "KEY [END]", "delete keys and print the count",
+    {"del", nullptr, "KEY [END]", "delete keys and print the count",
      "With END and --range, deletes all keys from KEY up to, but not\n"
      "including, END.\n",
      .min = 1, .max = 2, .expected = CTL_RANGE_EXPECTED, .prepare = prepare_del,

@@ -142,7 +142,7 @@ static void print_change(void *context, bool is_registered)
 
 static int prepare_register(struct ctl *ctl)
 {
-    return ctl->command[0] != NULL
+    return ctl->command[0] != nullptr
                ? CTL_OK
                : ctl_usage(ctl, ctl->subcommand, "expected a command after --");
 }
@@ -196,7 +196,7 @@ const struct ctl_subcommand ctl_lease_subcommands[] = {
      .expected = "a lease ID", .prepare = parse_id, .flags = {CTL_FLAG(keys)},
      .run = run_timetolive},
     {"lease", "list", "", "list all leases", .run = run_list},
-    {"register", NULL, "KEY VALUE -- COMMAND ...",
+    {"register", nullptr, "KEY VALUE -- COMMAND ...",
      "register a key while COMMAND runs",
      "Writes the key, runs COMMAND, deletes the key, and exits with\n"
      "COMMAND's exit code. If pawlctl is killed, COMMAND is killed too, and\n"

@@ -126,7 +126,7 @@ static void *run_notice(void *context)
          wait = NOTICE_INTERVAL_MS) {
         print_state(n);
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Does nothing with --quiet or --try. */
@@ -145,21 +145,21 @@ static void notice_start(struct notice *n)
     if (n->stop < 0) {
         return;
     }
-    n->pawl = pawl_open(&o, NULL);
-    if (n->pawl == NULL || !pawl_start_thread(&n->thread, run_notice, n)) {
+    n->pawl = pawl_open(&o, nullptr);
+    if (n->pawl == nullptr || !pawl_start_thread(&n->thread, run_notice, n)) {
         pawl_close(n->pawl); /* keep waiting, without progress messages */
-        n->pawl = NULL;
+        n->pawl = nullptr;
         close(n->stop);
     }
 }
 
 static void notice_stop(struct notice *n)
 {
-    if (n->pawl == NULL) {
+    if (n->pawl == nullptr) {
         return;
     }
     (void)eventfd_write(n->stop, 1);
-    pthread_join(n->thread, NULL);
+    pthread_join(n->thread, nullptr);
     pawl_close(n->pawl);
     close(n->stop);
 }
@@ -176,7 +176,7 @@ static const char *default_owner(struct ctl *ctl)
     /* A static pawlctl finds only the users in /etc/passwd. */
     snprintf(uid, sizeof(uid), "%u", (unsigned)geteuid());
     return ctl_keep(ctl, mem_printf("%s@%s, pid %d",
-                                    user != NULL ? user->pw_name : uid, host,
+                                    user != nullptr ? user->pw_name : uid, host,
                                     (int)getpid()));
 }
 
@@ -185,7 +185,7 @@ static enum pawl_status request(struct pawl *p, const char *name,
                                 const struct pawl_lock_options *options,
                                 struct pawl_hold **hold)
 {
-    return value == NULL ? pawl_lock_hold(p, pawl_text(name), options, hold)
+    return value == nullptr ? pawl_lock_hold(p, pawl_text(name), options, hold)
                          : pawl_election_hold(p, pawl_text(name),
                                               pawl_text(value), options, hold);
 }
@@ -224,9 +224,9 @@ static enum pawl_status acquire(struct ctl *ctl, const char *name,
     uint64_t limit_ms = (uint64_t)o->wait_ms + ctl_scaled_ms(ctl, RESPONSE_MS);
     enum pawl_status st;
 
-    if (value == NULL) {
+    if (value == nullptr) {
         options.owner =
-            pawl_text(o->owner != NULL ? o->owner : default_owner(ctl));
+            pawl_text(o->owner != nullptr ? o->owner : default_owner(ctl));
     }
     if (waits && o->wait_ms > 0 && limit_ms < o->command_timeout_ms) {
         pawl_set_call_timeout(ctl->pawl, (uint32_t)limit_ms);
@@ -283,7 +283,7 @@ static int await_signal(struct ctl *ctl, const struct pawl_hold *hold)
 {
     if (ctl->options.as_etcdctl) { /* it prints the key and its value */
         struct pawl_get_result *r;
-        enum pawl_status st = pawl_get(ctl->pawl, hold->lock->key, NULL, &r);
+        enum pawl_status st = pawl_get(ctl->pawl, hold->lock->key, nullptr, &r);
         int code = ctl_report(ctl, st, ctl_get_result, r);
 
         if (code != CTL_OK) {
@@ -306,7 +306,7 @@ static int await_signal(struct ctl *ctl, const struct pawl_hold *hold)
  * that signal all the same while it waits, so Ctrl-C leaves no lock behind. */
 static void accept_sigint_as_etcdctl(const struct ctl *ctl)
 {
-    if (ctl->options.as_etcdctl && ctl->command[0] == NULL) {
+    if (ctl->options.as_etcdctl && ctl->command[0] == nullptr) {
         signal(SIGINT, SIG_DFL);
     }
 }
@@ -345,7 +345,7 @@ static int hold_lock(struct ctl *ctl, const char *name, const char *value,
     int64_t start_s = clock_wall_ms() / 1000;
     /* Reloading a service on all machines must not terminate its standbys. At
      * a terminal, SIGHUP means that the user has left. */
-    bool ignores_sighup = command[0] != NULL && !ctl_has_terminal();
+    bool ignores_sighup = command[0] != nullptr && !ctl_has_terminal();
     enum pawl_status st;
     int code, ends;
 
@@ -366,16 +366,16 @@ static int hold_lock(struct ctl *ctl, const char *name, const char *value,
                                        : ctl_fail(ctl, st);
     }
     notice_stop(&notice);
-    if (command[0] == NULL) {
+    if (command[0] == nullptr) {
         code = await_signal(ctl, hold);
     } else if (ctl->options.period_s != 0) {
         code = ctl_period_run_once(ctl, hold, name, start_s, command);
     } else {
-        code = ctl_child_run_locked(ctl, hold, command, NULL);
+        code = ctl_child_run_locked(ctl, hold, command, nullptr);
     }
-    ctl->has_run_command = command[0] != NULL;
+    ctl->has_run_command = command[0] != nullptr;
     release_lock(ctl, hold, code == CTL_LOST);
-    if (command[0] != NULL) {
+    if (command[0] != nullptr) {
         ctl_child_unblock();
     }
     return code;
@@ -385,7 +385,7 @@ static int prepare_lock(struct ctl *ctl)
 {
     bool has_period = ctl->options.period_s != 0;
 
-    if (has_period && ctl->arguments[1] == NULL) {
+    if (has_period && ctl->arguments[1] == nullptr) {
         return ctl_usage(ctl, ctl->subcommand, "--once-per requires a COMMAND");
     }
     if (has_period && (ctl->options.shared || ctl->options.permits != 0)) {
@@ -443,11 +443,11 @@ static int reject_verb_as_name(struct ctl *ctl)
 static int run_lock(struct ctl *ctl)
 {
     /* Under etcdctl, the command cannot consume the input of a shell loop. */
-    if (ctl->options.as_etcdctl && freopen("/dev/null", "r", stdin) == NULL) {
+    if (ctl->options.as_etcdctl && freopen("/dev/null", "r", stdin) == nullptr) {
         return ctl_error(ctl, "cannot open /dev/null");
     }
     accept_sigint_as_etcdctl(ctl);
-    return hold_lock(ctl, ctl->arguments[0], NULL, ctl->command);
+    return hold_lock(ctl, ctl->arguments[0], nullptr, ctl->command);
 }
 
 /* ---- unlock, lock-check, lock-break, locks ------------------------------- */
@@ -497,7 +497,7 @@ static int run_check(struct ctl *ctl)
 
 static int prepare_break(struct ctl *ctl)
 {
-    if (ctl->options.reason == NULL || ctl->options.reason[0] == '\0') {
+    if (ctl->options.reason == nullptr || ctl->options.reason[0] == '\0') {
         return ctl_usage(ctl, ctl->subcommand,
                          "--reason is required; it is shown to the holder");
     }
@@ -524,7 +524,7 @@ static int run_break(struct ctl *ctl)
             (o->token != 0 && k->token != o->token)) {
             continue;
         }
-        st = pawl_lock_break(ctl->pawl, k->key, k->token, o->reason, NULL);
+        st = pawl_lock_break(ctl->pawl, k->key, k->token, o->reason, nullptr);
         if (st == PAWL_OK) {
             ctl_print(ctl->out, o, ctl_broken_result, k);
             code = CTL_OK;
@@ -584,7 +584,7 @@ static int listen_to(struct ctl *ctl, const char *name)
 
     /* This first read fails within --command-timeout if no server is reachable.
      * The observation itself would retry forever. */
-    st = pawl_election_leader(ctl->pawl, pawl_text(name), NULL);
+    st = pawl_election_leader(ctl->pawl, pawl_text(name), nullptr);
     if (st == PAWL_OK || st == PAWL_NOT_FOUND) {
         int signals = ctl_child_block();
 
@@ -619,7 +619,7 @@ static int prepare_elect(struct ctl *ctl)
         return ctl_usage(ctl, ctl->subcommand,
                          "--print-value-only requires --listen");
     }
-    if (o->listen && ctl->arguments[1] != NULL) {
+    if (o->listen && ctl->arguments[1] != nullptr) {
         return ctl_usage(ctl, ctl->subcommand,
                          "--listen takes only an election name");
     }
@@ -637,7 +637,7 @@ static int run_elect(struct ctl *ctl)
 }
 
 const struct ctl_subcommand ctl_lock_subcommands[] = {
-    {"lock", NULL, "NAME [-- COMMAND ...]",
+    {"lock", nullptr, "NAME [-- COMMAND ...]",
      "acquire a lock, run COMMAND, release it",
      "Without COMMAND, prints the lock's key and fencing token, and holds\n"
      "the lock until interrupted (Ctrl-C).\n\n"
@@ -693,12 +693,12 @@ const struct ctl_subcommand ctl_lock_subcommands[] = {
                CTL_FLAG(permits), CTL_FLAG(delay_s), CTL_FLAG(period_s),
                CTL_FLAG(leave_daemons)},
      .run = run_lock},
-    {"unlock", NULL, "KEY TOKEN", "release a lock",
+    {"unlock", nullptr, "KEY TOKEN", "release a lock",
      "KEY and TOKEN are the two lines that 'pawlctl lock' prints. Exits\n"
      "with 3 if this key and token no longer hold a lock.\n",
      .min = 2, .max = 2, .expected = "a lock key and its fencing token",
      .prepare = parse_token, .run = run_unlock},
-    {"lock-check", NULL, "NAME [TOKEN]", "print a lock's holder and waiters",
+    {"lock-check", nullptr, "NAME [TOKEN]", "print a lock's holder and waiters",
      "Prints the key and the fencing token of the oldest holder, and its\n"
      "owner if it has one (see 'lock --owner'). If there are other holders\n"
      "or waiters, a table of the whole queue follows; -w table prints only\n"
@@ -707,7 +707,7 @@ const struct ctl_subcommand ctl_lock_subcommands[] = {
      .min = 1, .max = 2,
      .expected = "a lock name and an optional fencing token",
      .prepare = parse_token, .run = run_check},
-    {"lock-break", NULL, "NAME [TOKEN]", "forcibly release a lock",
+    {"lock-break", nullptr, "NAME [TOKEN]", "forcibly release a lock",
      "Removes all current holders of the lock, or only the one with TOKEN.\n"
      "The next waiter acquires the lock immediately. The old holder\n"
      "receives --reason. Its token is rejected immediately, but it may keep\n"
@@ -718,13 +718,13 @@ const struct ctl_subcommand ctl_lock_subcommands[] = {
      .min = 1, .max = 2,
      .expected = "a lock name and an optional fencing token",
      .prepare = prepare_break, .flags = {CTL_FLAG(reason)}, .run = run_break},
-    {"locks", NULL, "[PREFIX]", "list locks and elections",
+    {"locks", nullptr, "[PREFIX]", "list locks and elections",
      "Prints a table of the held locks and elections whose names begin with\n"
      "PREFIX and that the user may read. TOKEN and HOLDER refer to the\n"
      "oldest holder. HOLDER shows its owner, its value in an election, or\n"
      "its key.\n",
      .min = 0, .max = 1, .flags = {CTL_FLAG(limit)}, .run = run_list},
-    {"elect", NULL, "NAME [VALUE] [-- COMMAND ...]",
+    {"elect", nullptr, "NAME [VALUE] [-- COMMAND ...]",
      "win an election, then run COMMAND",
      "Waits until this candidate wins the election NAME, and then runs\n"
      "COMMAND. Without COMMAND, prints the candidate's key and fencing\n"

@@ -65,11 +65,11 @@ static enum pawl_status query_health_and_alarms(const struct ctl *ctl,
                                                 struct pawl *p,
                                                 struct ctl_answer *a)
 {
-    Etcdserverpb__AlarmResponse *r = NULL;
+    Etcdserverpb__AlarmResponse *r = nullptr;
     enum pawl_status st = ctl_query_health(ctl, p, a);
 
     if (st == PAWL_OK) {
-        st = ctl_call_endpoint(p, 0, "Maintenance/Alarm", NULL, &r);
+        st = ctl_call_endpoint(p, 0, "Maintenance/Alarm", nullptr, &r);
     }
     if (st == PAWL_OK && r->n_alarms > 0) {
         bool is_full = r->alarms[0]->alarm == ETCDSERVERPB__ALARM_TYPE__NOSPACE;
@@ -131,7 +131,7 @@ static int run_defrag(struct ctl *ctl)
     for (size_t i = 0; i < pawl_endpoint_count(ctl->pawl); i++) {
         uint64_t start_ms = clock_ms();
         enum pawl_status st = ctl_call_endpoint(
-            ctl->pawl, i, "Maintenance/Defragment", NULL, NULL);
+            ctl->pawl, i, "Maintenance/Defragment", nullptr, nullptr);
 
         if (st != PAWL_OK) {
             ctl_error(ctl, "%s", pawl_error(ctl->pawl));
@@ -154,14 +154,14 @@ static int run_defrag(struct ctl *ctl)
 static int run_move_leader(struct ctl *ctl)
 {
     Etcdserverpb__MoveLeaderRequest m = ETCDSERVERPB__MOVE_LEADER_REQUEST__INIT;
-    Etcdserverpb__MoveLeaderResponse *r = NULL;
+    Etcdserverpb__MoveLeaderResponse *r = nullptr;
     enum pawl_status st = PAWL_UNAVAILABLE;
     uint64_t old_leader = 0;
 
     if (ctl->options.as_etcdctl) {
         Etcdserverpb__StatusResponse *status;
 
-        st = ctl_call(ctl->pawl, "Maintenance/Status", NULL, &status);
+        st = ctl_call(ctl->pawl, "Maintenance/Status", nullptr, &status);
         if (st != PAWL_OK) {
             return ctl_fail(ctl, st);
         }
@@ -198,7 +198,7 @@ static int run_alarm_disarm(struct ctl *ctl)
     Etcdserverpb__AlarmRequest m = ETCDSERVERPB__ALARM_REQUEST__INIT;
     Etcdserverpb__AlarmResponse *active;
     enum pawl_status st =
-        ctl_call(ctl->pawl, "Maintenance/Alarm", NULL, &active);
+        ctl_call(ctl->pawl, "Maintenance/Alarm", nullptr, &active);
     size_t n_ended = 0;
 
     if (st != PAWL_OK) {
@@ -255,7 +255,7 @@ static int run_freeze(struct ctl *ctl)
      * The member id in the request stays 0, which is not the id of any member.
      */
     m.alarm = ETCDSERVERPB__ALARM_TYPE__CORRUPT;
-    st = ctl_call(ctl->pawl, "Maintenance/Alarm", &m, NULL);
+    st = ctl_call(ctl->pawl, "Maintenance/Alarm", &m, nullptr);
     if (st != PAWL_OK) {
         return ctl_fail(ctl, st);
     }
@@ -281,19 +281,19 @@ const struct ctl_subcommand ctl_endpoint_subcommands[] = {
 };
 
 const struct ctl_subcommand ctl_maintenance_subcommands[] = {
-    {"compaction", NULL, "REVISION", "discard the history before REVISION",
+    {"compaction", nullptr, "REVISION", "discard the history before REVISION",
      "Later revisions, and the latest value of every key, are kept. pawld\n"
      "also compacts automatically: see its --auto-compaction-retention.\n",
      .min = 1, .max = 1, .expected = "a revision", .prepare = parse_revision,
      .flags = {CTL_FLAG(physical)}, .run = run_compaction},
-    {"defrag", NULL, "", "reclaim the free space in state.db",
+    {"defrag", nullptr, "", "reclaim the free space in state.db",
      "Defragments each endpoint in turn. pawld keeps serving requests. If\n"
      "the work takes more than three quarters of --command-timeout, the\n"
      "command succeeds, and defragmentation continues in the background.\n"
      "pawld also reclaims space automatically when it reaches its quota or\n"
      "the disk is full.\n",
      .flags = {CTL_FLAG(cluster)}, .run = run_defrag},
-    {"move-leader", NULL, "MEMBER", "transfer leadership to another member",
+    {"move-leader", nullptr, "MEMBER", "transfer leadership to another member",
      "MEMBER is the name or ID of a voter. One of --endpoints must be the\n"
      "current leader; --cluster finds it automatically. The transfer\n"
      "overrides pawld's --leader-priority for ten minutes, or until the\n"
@@ -310,7 +310,7 @@ const struct ctl_subcommand ctl_maintenance_subcommands[] = {
      "pawld clears its own NOSPACE alarm automatically as soon as there is\n"
      "space again.\n",
      .run = run_alarm_disarm},
-    {"freeze", NULL, "", "make a cluster read-only for migration",
+    {"freeze", nullptr, "", "make a cluster read-only for migration",
      "Raises the CORRUPT alarm. Keys and leases do not change until\n"
      "'alarm disarm' is run. Reads, keepalives and backups still work, but\n"
      "health checks fail.\n",

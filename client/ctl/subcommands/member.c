@@ -20,7 +20,7 @@ static int check_urls(struct ctl *ctl)
 {
     const char *urls = ctl->options.peer_urls;
 
-    if (urls == NULL) {
+    if (urls == nullptr) {
         return ctl_usage(ctl, ctl->subcommand, "--peer-urls is required");
     }
     if (strncmp(urls, "http://", 7) != 0 && strncmp(urls, "https://", 8) != 0) {
@@ -39,7 +39,7 @@ static void print_literal(FILE *out, const char *before, const char *text)
 
     fputs(before, out);
     for (const char *c = escaped; *c != '\0'; c++) {
-        fprintf(out, strchr("\"$\\`", *c) != NULL ? "\\%c" : "%c", *c);
+        fprintf(out, strchr("\"$\\`", *c) != nullptr ? "\\%c" : "%c", *c);
     }
     free(escaped);
 }
@@ -93,11 +93,11 @@ static void print_environment(const struct ctl *ctl, const char *name,
  */
 static bool has_local_url(const Etcdserverpb__Member *m, bool resolves_names)
 {
-    char *address = m->n_peerurls > 0 ? url_address(m->peerurls[0]) : NULL;
+    char *address = m->n_peerurls > 0 ? url_address(m->peerurls[0]) : nullptr;
     char *host;
     bool is_local;
 
-    if (address == NULL) {
+    if (address == nullptr) {
         return false;
     }
     host = url_host(address);
@@ -151,19 +151,19 @@ static int change(struct ctl *ctl, const char *method, const void *request,
     added = ctl_field_of(r, "member").items;
     if (!ctl_is_human_readable(&ctl->options)) {
         ctl_print(ctl->out, &ctl->options, ctl_members_result,
-                  &(struct ctl_members){r, NULL});
+                  &(struct ctl_members){r, nullptr});
     } else {
         const Etcdserverpb__ResponseHeader *header =
             ctl_field_of(r, "header").items;
 
         fprintf(ctl->out, "Member %16" PRIx64 " %s cluster %16" PRIx64 "\n",
-                added != NULL ? added->id : (uint64_t)ctl->number, what,
+                added != nullptr ? added->id : (uint64_t)ctl->number, what,
                 header->cluster_id);
-        if (name != NULL && added != NULL) {
+        if (name != nullptr && added != nullptr) {
             print_environment(ctl, name, added, ctl_field_of(r, "members"));
         }
     }
-    if (added != NULL) {
+    if (added != nullptr) {
         warn_of_local_urls(ctl, added, ctl_field_of(r, "members"));
     }
     pawl_free(r);
@@ -197,7 +197,7 @@ static int run_remove(struct ctl *ctl)
         ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;
 
     m.id = (uint64_t)ctl->number;
-    return change(ctl, "Cluster/MemberRemove", &m, "removed from", NULL);
+    return change(ctl, "Cluster/MemberRemove", &m, "removed from", nullptr);
 }
 
 static int run_promote(struct ctl *ctl)
@@ -206,7 +206,7 @@ static int run_promote(struct ctl *ctl)
         ETCDSERVERPB__MEMBER_PROMOTE_REQUEST__INIT;
 
     m.id = (uint64_t)ctl->number;
-    return change(ctl, "Cluster/MemberPromote", &m, "promoted in", NULL);
+    return change(ctl, "Cluster/MemberPromote", &m, "promoted in", nullptr);
 }
 
 static int run_update(struct ctl *ctl)
@@ -216,7 +216,7 @@ static int run_update(struct ctl *ctl)
 
     m.id = (uint64_t)ctl->number;
     m.peerurls = ctl_split(ctl, ctl->options.peer_urls, ", ", &m.n_peerurls);
-    return change(ctl, "Cluster/MemberUpdate", &m, "updated in", NULL);
+    return change(ctl, "Cluster/MemberUpdate", &m, "updated in", nullptr);
 }
 
 static int run_replace(struct ctl *ctl)
@@ -238,7 +238,7 @@ static int check_scale(struct ctl *ctl)
         return ctl_usage(ctl, ctl->subcommand,
                          "N must be a number from %d to %d", min, SCALE_MAX);
     }
-    if (url != NULL && strstr(url, "{}") == NULL) {
+    if (url != nullptr && strstr(url, "{}") == nullptr) {
         return ctl_usage(ctl, ctl->subcommand,
                          "--peer-urls must contain {} as a placeholder for the "
                          "member number");
@@ -276,7 +276,7 @@ static int scale_one(struct ctl *ctl, const Etcdserverpb__MemberListResponse *r,
     /* Unlike voters, any number of learners may be added before they run. */
     add.is_learner = true;
     add.auto_promote = !ctl->options.learner;
-    return is_wanted ? change(ctl, "Cluster/Add", &add, "added to", NULL)
+    return is_wanted ? change(ctl, "Cluster/Add", &add, "added to", nullptr)
                      : code;
 }
 
@@ -310,7 +310,7 @@ static int scale_with_quorum(struct ctl *ctl)
 static bool any_has_leader(const struct ctl_answers *all)
 {
     for (size_t i = 0; i < all->n; i++) {
-        if (all->list[i].status != NULL && all->list[i].status->leader != 0) {
+        if (all->list[i].status != nullptr && all->list[i].status->leader != 0) {
             return true;
         }
     }
@@ -326,7 +326,7 @@ static int read_deployed(struct ctl *ctl, int64_t *n)
     char text[32], more;
     bool is_number;
 
-    if (file == NULL) {
+    if (file == nullptr) {
         return errno == ENOENT ? CTL_OK
                                : ctl_error(ctl, "cannot read %s: %s", path,
                                            strerror(errno));
@@ -367,7 +367,7 @@ static int scale_deployed(struct ctl *ctl)
             " members requires a quorum, but no leader was found; keep %" PRId64
             " members until 'pawlctl doctor' reports a leader. %s: %s",
             deployed, ctl->number, deployed, all.list[0].endpoint,
-            all.list[0].error != NULL ? all.list[0].error
+            all.list[0].error != nullptr ? all.list[0].error
                                       : "the member has no leader");
     }
     ctl_answers_release(&all);
@@ -376,7 +376,7 @@ static int scale_deployed(struct ctl *ctl)
 
 static int run_scale(struct ctl *ctl)
 {
-    return ctl->options.deployed != NULL ? scale_deployed(ctl)
+    return ctl->options.deployed != nullptr ? scale_deployed(ctl)
                                          : scale_with_quorum(ctl);
 }
 
@@ -405,29 +405,29 @@ static int run_list(struct ctl *ctl)
     Etcdserverpb__MemberListResponse *r;
     enum pawl_status st =
         ctl->options.serializable
-            ? ctl_call(ctl->pawl, "Cluster/MemberList", NULL, &r)
+            ? ctl_call(ctl->pawl, "Cluster/MemberList", nullptr, &r)
             : ctl_list_members(ctl->pawl, &r);
     int code = ctl_finish(ctl, st);
 
     if (ctl->options.as_etcdctl) { /* for it, a dead member is "started" too */
-        if (r != NULL) {
+        if (r != nullptr) {
             ctl_print(ctl->out, &ctl->options, ctl_members_result,
-                      &(struct ctl_members){r, NULL});
+                      &(struct ctl_members){r, nullptr});
         }
         pawl_free(r);
         return code;
     }
     pawl_set_call_timeout(ctl->pawl, ctl_scaled_ms(ctl, RESPONSE_TIMEOUT_MS));
-    for (size_t i = 0; code == CTL_UNAVAILABLE && r == NULL &&
+    for (size_t i = 0; code == CTL_UNAVAILABLE && r == nullptr &&
                        i < pawl_endpoint_count(ctl->pawl);
          i++) {
-        if (ctl_call_endpoint(ctl->pawl, i, "Cluster/MemberList", NULL, &r) ==
+        if (ctl_call_endpoint(ctl->pawl, i, "Cluster/MemberList", nullptr, &r) ==
             PAWL_OK) {
             ctl_say(ctl->err, "This member list from %s may be stale:",
                     pawl_endpoint(ctl->pawl, i));
         }
     }
-    if (r != NULL) {
+    if (r != nullptr) {
         print_members(ctl, r);
     }
     pawl_free(r);

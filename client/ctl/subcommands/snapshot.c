@@ -30,10 +30,10 @@ static void track_key(void *context, const struct etcdfile_change *change)
     ProtobufCBinaryData key = change->pair->key;
 
     HASH_FIND(hh, *table, key.data, (unsigned)key.len, k);
-    if (k != NULL && change->deleted) {
+    if (k != nullptr && change->deleted) {
         HASH_DEL(*table, k);
         free(k);
-    } else if (k == NULL && !change->deleted) {
+    } else if (k == nullptr && !change->deleted) {
         k = mem_alloc(1, sizeof(*k) + key.len);
         memcpy(k->key, key.data, key.len);
         HASH_ADD_KEYPTR(hh, *table, k->key, (unsigned)key.len, k);
@@ -42,13 +42,13 @@ static void track_key(void *context, const struct etcdfile_change *change)
 
 static bool count_keys(struct etcdfile *f, int64_t *n)
 {
-    struct live_key *table = NULL, *next;
+    struct live_key *table = nullptr, *next;
     bool ok = etcdfile_each_change(f, track_key, &table);
     struct live_key *k = table;
 
     *n = HASH_COUNT(table);
     HASH_CLEAR(hh, table);
-    for (; k != NULL; k = next) {
+    for (; k != nullptr; k = next) {
         next = k->hh.next;
         free(k);
     }
@@ -118,7 +118,7 @@ static int fail_to_save(struct ctl *ctl, enum pawl_status st)
         fprintf(ctl->err,
                 "If there is no quorum, use --stale to save one member's local "
                 "data, which may be missing acknowledged writes.\n");
-    } else if (ctl->options.user != NULL) {
+    } else if (ctl->options.user != nullptr) {
         fprintf(ctl->err, "Logging in with --user requires a quorum. Use a "
                           "client certificate for root, or stop the member and "
                           "restore from its state.db.\n");
@@ -239,17 +239,17 @@ static void describe_as_etcdutl(struct ctl_printer *p, const void *result)
     const struct ctl_backup *b = result;
     char *digits = mem_printf("%.8s", b->hash);
     const struct ctl_field fields[] = {
-        {"hash", "HASH", CTL_MEMBER(strtoul(digits, NULL, 16)),
+        {"hash", "HASH", CTL_MEMBER(strtoul(digits, nullptr, 16)),
          .json = CTL_ALWAYS},
         {"revision", "REVISION", CTL_NUMBER(b->revision), .json = CTL_ALWAYS},
         {"totalKey", "TOTAL KEYS", CTL_NUMBER(b->keys), .json = CTL_ALWAYS},
         {"totalSize", "TOTAL SIZE", CTL_SIZE(b->bytes), .json = CTL_ALWAYS},
         {"version", "VERSION", CTL_TEXT(""), .json = CTL_ALWAYS},
-        {"stale", NULL, CTL_BOOL(b->is_stale)},
+        {"stale", nullptr, CTL_BOOL(b->is_stale)},
         {},
     };
 
-    ctl_record(p, fields, NULL);
+    ctl_record(p, fields, nullptr);
     free(digits);
 }
 

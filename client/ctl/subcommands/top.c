@@ -40,7 +40,7 @@ static enum pawl_status query(const struct ctl *ctl, struct pawl *p,
     enum pawl_status st = ctl_query_stats(ctl, p, a);
 
     if (st == PAWL_OK) { /* a->members stays NULL if this request fails */
-        (void)ctl_call_endpoint(p, 0, "Cluster/MemberList", NULL, &a->members);
+        (void)ctl_call_endpoint(p, 0, "Cluster/MemberList", nullptr, &a->members);
     }
     return st;
 }
@@ -49,7 +49,7 @@ static enum pawl_status query(const struct ctl *ctl, struct pawl *p,
 
 static bool leads(const struct ctl_answer *a)
 {
-    return a->status != NULL && a->status->leader != 0 &&
+    return a->status != nullptr && a->status->leader != 0 &&
            a->status->leader == a->status->header->member_id;
 }
 
@@ -57,12 +57,12 @@ static bool leads(const struct ctl_answer *a)
  * claim to lead; the member with the higher term is right. */
 static const struct ctl_answer *find_leader(const struct ctl_answers *r)
 {
-    const struct ctl_answer *leader = NULL;
+    const struct ctl_answer *leader = nullptr;
 
     for (size_t i = 0; i < r->n; i++) {
         const struct ctl_answer *a = &r->list[i];
 
-        if (leads(a) && (leader == NULL ||
+        if (leads(a) && (leader == nullptr ||
                          a->status->raftterm > leader->status->raftterm)) {
             leader = a;
         }
@@ -75,21 +75,21 @@ static const struct ctl_answer *find_leader(const struct ctl_answers *r)
 static bool take_members(struct top *t, const struct ctl_answers *r)
 {
     const struct ctl_answer *leader = find_leader(r);
-    struct ctl_answer *from = NULL;
+    struct ctl_answer *from = nullptr;
 
     for (size_t i = 0; i < r->n; i++) {
         struct ctl_answer *a = &r->list[i];
 
-        if (a->members != NULL && (from == NULL || a == leader)) {
+        if (a->members != nullptr && (from == nullptr || a == leader)) {
             from = a;
         }
     }
-    if (from == NULL) {
+    if (from == nullptr) {
         return false;
     }
     pawl_free(t->members);
     t->members = from->members;
-    from->members = NULL;
+    from->members = nullptr;
     return true;
 }
 
@@ -108,7 +108,7 @@ static double request_rate(const struct ctl_answers *before,
     for (size_t i = 0; i < before->n; i++) {
         const struct ctl_answer *b = &before->list[i];
 
-        if (a->stats != NULL && b->stats != NULL &&
+        if (a->stats != nullptr && b->stats != nullptr &&
             b->status->header->member_id == a->status->header->member_id &&
             a->stats->requests >= b->stats->requests && a->end_ms > b->end_ms) {
             return (double)(a->stats->requests - b->stats->requests) * 1000 /
@@ -120,8 +120,8 @@ static double request_rate(const struct ctl_answers *before,
 
 static const char *role(const struct ctl_answer *a)
 {
-    return a == NULL                ? "not started"
-           : a->status == NULL      ? "down"
+    return a == nullptr                ? "not started"
+           : a->status == nullptr      ? "down"
            : leads(a)               ? "leader"
            : a->status->leader == 0 ? "no leader"
            : a->status->islearner   ? "learner"
@@ -132,7 +132,7 @@ static void print_lag(char *text, const struct ctl_answer *leader,
                       uint64_t member)
 {
     for (size_t i = 0;
-         leader != NULL && leader->stats != NULL && i < leader->stats->n_lags;
+         leader != nullptr && leader->stats != nullptr && i < leader->stats->n_lags;
          i++) {
         if (leader->stats->lags[i]->member == member) {
             snprintf(text, CELL_BYTES, "%" PRIu64 "ms",
@@ -167,8 +167,8 @@ static void print_member(FILE *out, const struct top *t, int name_width,
      * Unix socket or address.
      */
     bool is_own =
-        a != NULL && a->status != NULL && a->status->header->member_id == m->id;
-    bool is_other = a != NULL && a->status != NULL && !is_own;
+        a != nullptr && a->status != nullptr && a->status->header->member_id == m->id;
+    bool is_other = a != nullptr && a->status != nullptr && !is_own;
     int used;
 
     print_lag(lag, find_leader(&t->now), m->id);
@@ -176,7 +176,7 @@ static void print_member(FILE *out, const struct top *t, int name_width,
         double per_second = request_rate(&t->before, a);
 
         ctl_bytes(size, sizeof(size), a->status->dbsize);
-        if (a->stats != NULL) {
+        if (a->stats != nullptr) {
             ctl_bytes(space, sizeof(space), (int64_t)a->stats->disk_free_bytes);
         }
         if (per_second >= 0) {
@@ -194,16 +194,16 @@ static void print_locks(FILE *out, const struct ctl_answers *r)
     const struct ctl_answer *leader = find_leader(r);
     uint64_t oldest_ms = 0;
 
-    if (leader == NULL || leader->stats == NULL) {
+    if (leader == nullptr || leader->stats == nullptr) {
         fputs("locks: unknown\n", out);
         return;
     }
-    ASSERT(r->list != NULL);
+    ASSERT(r->list != nullptr);
     /* Each member reports its own waiters. */
     for (size_t i = 0; i < r->n; i++) {
         const Pawl__V1__StatsResponse *stats = r->list[i].stats;
 
-        if (stats != NULL && stats->oldest_wait_ms > oldest_ms) {
+        if (stats != nullptr && stats->oldest_wait_ms > oldest_ms) {
             oldest_ms = stats->oldest_wait_ms;
         }
     }
@@ -220,7 +220,7 @@ static void print_locks(FILE *out, const struct ctl_answers *r)
 static void print_errors(FILE *out, const Etcdserverpb__Member *m,
                          const struct ctl_answer *a)
 {
-    if (a->status == NULL) {
+    if (a->status == nullptr) {
         fprintf(out, "%s: %s\n", m->name, a->error);
         return;
     }
@@ -247,7 +247,7 @@ static const struct ctl_answer *next_answer(const struct top *t, size_t i,
                                             size_t *next)
 {
     return t->members->members[i]->n_clienturls > 0 ? &t->now.list[(*next)++]
-                                                    : NULL;
+                                                    : nullptr;
 }
 
 static void print_text(FILE *out, const struct top *t)
@@ -268,7 +268,7 @@ static void print_text(FILE *out, const struct top *t)
         print_member(out, t, width, list->members[i], next_answer(t, i, &next));
     }
     fputc('\n', out);
-    if (leader != NULL) {
+    if (leader != nullptr) {
         fprintf(out, "revision %" PRId64 ", term %" PRIu64 "\n",
                 leader->status->header->revision, leader->status->raftterm);
     }
@@ -276,7 +276,7 @@ static void print_text(FILE *out, const struct top *t)
     for (size_t i = 0, next = 0; i < list->n_members; i++) {
         const struct ctl_answer *a = next_answer(t, i, &next);
 
-        if (a != NULL) {
+        if (a != nullptr) {
             print_errors(out, list->members[i], a);
         }
     }
@@ -355,7 +355,7 @@ static void print_wrapped(FILE *out, const char *text, size_t columns)
         if (size > columns) {
             const char *space = memrchr(text + 1, ' ', columns);
 
-            size = space != NULL ? (size_t)(space - text) : columns;
+            size = space != nullptr ? (size_t)(space - text) : columns;
         }
         fprintf(out, "%.*s\n", (int)size, text);
         text += size + (text[size] == ' ' || text[size] == '\n');
@@ -368,7 +368,7 @@ static void draw(struct top *t, bool in_place)
 {
     FILE *out = t->ctl->out;
     struct winsize window = {};
-    char *long_lines = NULL, *text = NULL, *rest, *line;
+    char *long_lines = nullptr, *text = nullptr, *rest, *line;
     size_t size;
     FILE *f = ctl_memstream(&long_lines, &size);
 
@@ -384,7 +384,7 @@ static void draw(struct top *t, bool in_place)
     rest = text;
     fputs(in_place ? HOME : "", out);
     for (size_t row = 1;
-         (line = strsep(&rest, "\n")) != NULL && rest != NULL &&
+         (line = strsep(&rest, "\n")) != nullptr && rest != nullptr &&
          (!in_place || window.ws_row == 0 || row < window.ws_row);
          row++) {
         ctl_print_escaped(out, pawl_text(line));
@@ -409,11 +409,11 @@ static int find_members(struct top *t)
         ctl_answers_release(&r);
         r = ctl_query_all(t->ctl, t->ctl->options.command_timeout_ms, query);
     }
-    if (t->members == NULL && !take_members(t, &r)) {
+    if (t->members == nullptr && !take_members(t, &r)) {
         code = CTL_UNAVAILABLE;
         for (size_t i = 0; i < r.n; i++) {
             ctl_error(t->ctl, "%s",
-                      r.list[i].error != NULL ? r.list[i].error
+                      r.list[i].error != nullptr ? r.list[i].error
                                               : "cannot get the member list");
         }
     }
@@ -441,8 +441,8 @@ static int check_quorum(struct top *t)
     for (size_t i = 0; i < t->now.n; i++) {
         const struct ctl_answer *a = &t->now.list[i];
 
-        if (a->status != NULL && a->status->leader != 0) {
-            return ctl_finish(t->ctl, ctl_list_members(t->ctl->pawl, NULL));
+        if (a->status != nullptr && a->status->leader != 0) {
+            return ctl_finish(t->ctl, ctl_list_members(t->ctl->pawl, nullptr));
         }
     }
     ctl_error(t->ctl, "no member has a leader");
@@ -458,7 +458,7 @@ static int print_once(struct top *t)
     int code = next_round(t);
 
     if (code == CTL_OK) {
-        poll(NULL, 0, PERIOD_MS);
+        poll(nullptr, 0, PERIOD_MS);
         code = next_round(t);
     }
     if (code == CTL_OK) {
@@ -502,7 +502,7 @@ static int run_top(struct ctl *ctl)
 }
 
 const struct ctl_subcommand ctl_top_subcommands[] = {
-    {"top", NULL, "", "show a live overview of the cluster",
+    {"top", nullptr, "", "show a live overview of the cluster",
      "Gets the member list from one of --endpoints, and then queries all\n"
      "members at their client URLs every second. LAG is how long a member\n"
      "has been missing log entries, DB is its database size, FREE is its\n"

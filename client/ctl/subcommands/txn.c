@@ -27,7 +27,7 @@ static unsigned take_digits(const char **at, int max, unsigned base)
     for (; max > 0 && **at != '\0'; max--, (*at)++) {
         const char *digit = strchr(digits, **at | 0x20);
 
-        if (digit == NULL || digit - digits >= (int)base) {
+        if (digit == nullptr || digit - digits >= (int)base) {
             break;
         }
         n = n * base + (unsigned)(digit - digits);
@@ -41,10 +41,10 @@ static char take_escaped(const char **at)
 {
     static const char names[] = "abfnrtv\\\"'",
                       values[] = "\a\b\f\n\r\t\v\\\"'";
-    const char *name = **at != '\0' ? strchr(names, **at) : NULL;
+    const char *name = **at != '\0' ? strchr(names, **at) : nullptr;
     unsigned octal;
 
-    if (name != NULL) {
+    if (name != nullptr) {
         (*at)++;
         return values[name - names];
     }
@@ -82,7 +82,7 @@ static char *take_word(char **at, bool *bad)
     char *word = *at, *to = word, quote = *from;
 
     if (*from == '\0') {
-        return NULL;
+        return nullptr;
     }
     if (quote != '"' && quote != '\'') {
         size_t size = strcspn(from, " \t\r\n");
@@ -157,7 +157,7 @@ static const char *add_comparison(struct pawl_txn *t, char *line)
     size_t i = 0;
     int64_t n;
 
-    if (at == NULL) {
+    if (at == nullptr) {
         return "expected a comparison such as mod(\"KEY\") = \"0\"";
     }
     *at++ = '\0';
@@ -167,34 +167,34 @@ static const char *add_comparison(struct pawl_txn *t, char *line)
     if (i == ARRAY_LENGTH(targets)) {
         return "only create, mod, ver, lease and value can be compared";
     }
-    key = *at == '"' ? take_word(&at, &bad) : NULL;
-    if (key == NULL || bad || *at != ')') {
+    key = *at == '"' ? take_word(&at, &bad) : nullptr;
+    if (key == nullptr || bad || *at != ')') {
         return "the key must be in double quotes, followed by )";
     }
     at++;
     is = take_word(&at, &bad);
     value = take_word(&at, &bad);
     while (comparison <= PAWL_NOT_EQUAL &&
-           (is == NULL || strcmp(operators[comparison], is) != 0)) {
+           (is == nullptr || strcmp(operators[comparison], is) != 0)) {
         comparison++;
     }
     if (comparison > PAWL_NOT_EQUAL) {
         return "the operator must be =, !=, < or >";
     }
-    if (value == NULL || bad || at[strspn(at, " \t")] != '\0') {
+    if (value == nullptr || bad || at[strspn(at, " \t")] != '\0') {
         return "the operator must be followed by a single value in double "
                "quotes";
     }
     if (targets[i].target < 0) {
         pawl_txn_if_value(t, pawl_text(key), comparison, pawl_text(value));
-        return NULL;
+        return nullptr;
     }
     if (!parse_number(value, targets[i].target == PAWL_KEY_LEASE, &n)) {
         return "the value is not a number";
     }
     pawl_txn_if(t, (enum pawl_target)targets[i].target, pawl_text(key),
                 comparison, n);
-    return NULL;
+    return nullptr;
 }
 
 /* ---- commands ------------------------------------------------------------ */
@@ -275,12 +275,12 @@ static bool add_command(struct ctl *ctl, struct pawl_txn *t, char *text)
 {
     struct ctl line = {
         .out = ctl->out, .err = ctl->err, .subcommand = ctl_kv_subcommands};
-    char *words[WORDS_MAX + 1] = {NULL}, *at = text;
+    char *words[WORDS_MAX + 1] = {nullptr}, *at = text;
     const char *name;
     bool bad = false;
     int n = 0;
 
-    while (n < WORDS_MAX && (words[n] = take_word(&at, &bad)) != NULL) {
+    while (n < WORDS_MAX && (words[n] = take_word(&at, &bad)) != nullptr) {
         n++;
     }
     name = n > 0 ? words[0] : "";
@@ -290,11 +290,11 @@ static bool add_command(struct ctl *ctl, struct pawl_txn *t, char *text)
             bad ? "unterminated quoted string or invalid escape sequence"
                 : "too many arguments");
     }
-    while (line.subcommand->name != NULL &&
+    while (line.subcommand->name != nullptr &&
            strcmp(line.subcommand->name, name) != 0) {
         line.subcommand++;
     }
-    if (line.subcommand->name == NULL) {
+    if (line.subcommand->name == nullptr) {
         return reject(
             ctl, "%s: expected get, put, del, or txn without arguments", name);
     }
@@ -305,7 +305,7 @@ static bool add_command(struct ctl *ctl, struct pawl_txn *t, char *text)
         return false;
     }
     if (line.options.fenced != CTL_NOT_GIVEN ||
-        line.options.fence_key != NULL || line.options.fence_token != 0) {
+        line.options.fence_key != nullptr || line.options.fence_token != 0) {
         return reject(ctl, "operations in a transaction cannot be fenced "
                            "individually; use 'pawlctl txn --fenced'");
     }
@@ -348,7 +348,7 @@ static bool add_nested(struct ctl *ctl, FILE *in, struct pawl_txn *t, int depth)
 static bool read_part(struct ctl *ctl, FILE *in, struct pawl_txn *t,
                       enum part part, int depth)
 {
-    char *line = NULL;
+    char *line = nullptr;
     size_t capacity = 0;
     bool ok = true, ended = false;
 
@@ -369,14 +369,14 @@ static bool read_part(struct ctl *ctl, FILE *in, struct pawl_txn *t,
         if (part == COMPARISONS && strncmp(line, "\xef\xbb\xbf", 3) == 0) {
             memset(line, ' ', 3); /* the byte order mark of UTF-8 */
         }
-        while (size > 0 && strchr(" \t\r\n", line[size - 1]) != NULL) {
+        while (size > 0 && strchr(" \t\r\n", line[size - 1]) != nullptr) {
             line[--size] = '\0';
         }
         ended = size == 0;
         if (!ended && part == COMPARISONS) {
             const char *error = add_comparison(t, line);
 
-            ok = error == NULL || reject(ctl, "%s: %s", line, error);
+            ok = error == nullptr || reject(ctl, "%s: %s", line, error);
         } else if (strcmp(line + strspn(line, " \t"), "txn") == 0) {
             ok = add_nested(ctl, in, t, depth + 1);
         } else if (!ended) {
@@ -449,7 +449,7 @@ static int run_txn(struct ctl *ctl)
 }
 
 const struct ctl_subcommand ctl_txn_subcommands[] = {
-    {"txn", NULL, "", "run an atomic transaction",
+    {"txn", nullptr, "", "run an atomic transaction",
      "Reads three lists from standard input, each ending in an empty line:\n"
      "the comparisons, the commands to run if all of them hold, and the\n"
      "commands to run otherwise.\n"

@@ -71,7 +71,7 @@ static void set_plain(struct environment *env, const char *name,
 static void set_quoted(struct environment *env, const char *name,
                        struct pawl_bytes b)
 {
-    char *text = NULL;
+    char *text = nullptr;
     size_t size;
     FILE *out = ctl_memstream(&text, &size);
 
@@ -89,7 +89,7 @@ static void environment_init(struct environment *env, FILE *err,
 
     *env = (struct environment){.err = err};
     arena_init(&env->arena);
-    for (char **variable = environ; *variable != NULL; variable++) {
+    for (char **variable = environ; *variable != nullptr; variable++) {
         ARRAY_APPEND(env->variables, env->n, *variable);
     }
     snprintf(revision, sizeof(revision), "%" PRId64, r->header.revision);
@@ -103,7 +103,7 @@ static void environment_init(struct environment *env, FILE *err,
     set_plain(env, "PAWL_EVENT", pawl_text(e->deleted ? "delete" : "put"));
     set_plain(env, "PAWL_KEY", e->kv.key);
     set_plain(env, "PAWL_VALUE", e->kv.value);
-    ARRAY_APPEND(env->variables, env->n, NULL);
+    ARRAY_APPEND(env->variables, env->n, nullptr);
 }
 
 /* The standard input of the command is a file in memory, because writing to a
@@ -165,11 +165,11 @@ static int handle_events(struct ctl *ctl, struct pawl_watch *w, char **command)
             ctl_error(ctl, "%s", error);
             return ctl_exit_of(status);
         }
-        if (command[0] == NULL || r->n_events == 0 || ctl->options.as_etcdctl) {
+        if (command[0] == nullptr || r->n_events == 0 || ctl->options.as_etcdctl) {
             ctl_print(ctl->out, &ctl->options, ctl_watch_result, r);
             code = fflush(ctl->out) == 0 ? CTL_OK : CTL_FAILED;
         }
-        if (command[0] != NULL && code == CTL_OK) {
+        if (command[0] != nullptr && code == CTL_OK) {
             code = run_commands(ctl, r, command);
         }
         pawl_free(r);
@@ -183,7 +183,7 @@ static int prepare_watch(struct ctl *ctl)
     const char *end = getenv("ETCDCTL_WATCH_RANGE_END");
 
     if (ctl->options.as_etcdctl &&
-        ((key != NULL && key[0] != '\0') || (end != NULL && end[0] != '\0'))) {
+        ((key != nullptr && key[0] != '\0') || (end != nullptr && end[0] != '\0'))) {
         return ctl_usage(
             ctl, ctl->subcommand,
             "ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END are not supported");
@@ -219,7 +219,7 @@ static int run_watch(struct ctl *ctl)
 }
 
 const struct ctl_subcommand ctl_watch_subcommands[] = {
-    {"watch", NULL, "KEY [END] [-- COMMAND ...]",
+    {"watch", nullptr, "KEY [END] [-- COMMAND ...]",
      "watch keys and print their changes",
      "Prints each change from now on, or starting at revision --rev, until\n"
      "interrupted (Ctrl-C). If a server fails, the watch resumes on another\n"

@@ -33,7 +33,7 @@ static size_t load_be32(const uint8_t *b)
 
 bool sql_file_format_is_corrupt(sqlite3 *db)
 {
-    sqlite3_file *file = NULL;
+    sqlite3_file *file = nullptr;
     uint8_t version = 0;
     int rc;
 
@@ -41,7 +41,7 @@ bool sql_file_format_is_corrupt(sqlite3 *db)
         return false;
     }
     rc = sqlite3_file_control(db, "main", SQLITE_FCNTL_FILE_POINTER, &file);
-    if (rc != SQLITE_OK || file->pMethods == NULL) {
+    if (rc != SQLITE_OK || file->pMethods == nullptr) {
         return false;
     }
     rc = file->pMethods->xRead(file, &version, 1, WRITE_VERSION_OFFSET);
@@ -89,7 +89,7 @@ static int write_frames(sqlite3_file *file, sqlite3_int64 size)
         return rc; /* no valid header: SQLite will ignore the frames */
     }
     frame = sqlite3_malloc(frame_size);
-    if (frame == NULL) {
+    if (frame == nullptr) {
         return SQLITE_NOMEM;
     }
     rc = file->pMethods->xWrite(file, header, sizeof(header), 0);
@@ -111,12 +111,12 @@ static int write_frames(sqlite3_file *file, sqlite3_int64 size)
 
 static int write_wal_again(sqlite3 *db)
 {
-    sqlite3_file *file = NULL;
+    sqlite3_file *file = nullptr;
     sqlite3_int64 size = 0;
     int rc =
         sqlite3_file_control(db, "main", SQLITE_FCNTL_JOURNAL_POINTER, &file);
 
-    if (rc != SQLITE_OK || file == NULL || file->pMethods == NULL) {
+    if (rc != SQLITE_OK || file == nullptr || file->pMethods == nullptr) {
         return rc; /* there is no WAL yet */
     }
     rc = file->pMethods->xFileSize(file, &size);
@@ -128,13 +128,13 @@ static int write_wal_again(sqlite3 *db)
 
 int sql_file_write_wal_again(sqlite3 *db)
 {
-    int rc = sqlite3_exec(db, "BEGIN IMMEDIATE", NULL, NULL, NULL);
+    int rc = sqlite3_exec(db, "BEGIN IMMEDIATE", nullptr, nullptr, nullptr);
 
     if (rc == SQLITE_OK) {
         rc = write_wal_again(db);
     }
     if (rc == SQLITE_OK) {
-        rc = sqlite3_exec(db, "ROLLBACK", NULL, NULL, NULL);
+        rc = sqlite3_exec(db, "ROLLBACK", nullptr, nullptr, nullptr);
     }
     return rc;
 }

@@ -10,9 +10,9 @@
 
 bool sql_prepare(sqlite3 *db, const char *sql, sqlite3_stmt **stmt)
 {
-    *stmt = NULL;
+    *stmt = nullptr;
     return sqlite3_prepare_v3(db, sql, -1, SQLITE_PREPARE_PERSISTENT, stmt,
-                              NULL) == SQLITE_OK;
+                              nullptr) == SQLITE_OK;
 }
 
 bool sql_bind_int(sqlite3_stmt *stmt, int place, int64_t number)
@@ -68,7 +68,7 @@ uint64_t sql_column_hex(sqlite3_stmt *stmt, int column)
 {
     const unsigned char *text = sqlite3_column_text(stmt, column);
 
-    return text != NULL ? strtoull((const char *)text, NULL, 16) : 0;
+    return text != nullptr ? strtoull((const char *)text, nullptr, 16) : 0;
 }
 
 bool sql_row_is_well_typed(sqlite3_stmt *stmt, unsigned blobs)
@@ -87,7 +87,7 @@ bool sql_row_is_well_typed(sqlite3_stmt *stmt, unsigned blobs)
 
 bool sql_execute(sqlite3 *db, const char *sql)
 {
-    return sqlite3_exec(db, sql, NULL, NULL, NULL) == SQLITE_OK;
+    return sqlite3_exec(db, sql, nullptr, nullptr, nullptr) == SQLITE_OK;
 }
 
 bool sql_first_row(sqlite3 *db, const char *sql, sqlite3_stmt **stmt)
@@ -100,15 +100,15 @@ bool sql_get_int(sqlite3 *db, const char *sql, int64_t *out)
     sqlite3_stmt *stmt;
 
     *out = sql_first_row(db, sql, &stmt) ? sqlite3_column_int64(stmt, 0) : 0;
-    return stmt != NULL && sqlite3_finalize(stmt) == SQLITE_OK;
+    return stmt != nullptr && sqlite3_finalize(stmt) == SQLITE_OK;
 }
 
 bool sql_get_text(sqlite3 *db, const char *sql, char *out, size_t size)
 {
     sqlite3_stmt *stmt;
     const unsigned char *text =
-        sql_first_row(db, sql, &stmt) ? sqlite3_column_text(stmt, 0) : NULL;
+        sql_first_row(db, sql, &stmt) ? sqlite3_column_text(stmt, 0) : nullptr;
 
-    (void)snprintf(out, size, "%s", text != NULL ? (const char *)text : "");
-    return stmt != NULL && sqlite3_finalize(stmt) == SQLITE_OK;
+    (void)snprintf(out, size, "%s", text != nullptr ? (const char *)text : "");
+    return stmt != nullptr && sqlite3_finalize(stmt) == SQLITE_OK;
 }

@@ -86,13 +86,13 @@ void node_digests_iteration(struct node *n)
         bool is_voter = c->servers[i].role != RAFT_LEARNER;
 
         n_voters += is_voter;
-        if (is_voter && r != NULL && !r->is_expired) {
+        if (is_voter && r != nullptr && !r->is_expired) {
             compare(n->digests, r);
             n_differ += r->check.differs_at != 0;
             index = MAX(index, r->check.differs_at);
         }
     }
-    if (n_differ > n_voters / 2 && n->env.diverged != NULL) {
+    if (n_differ > n_voters / 2 && n->env.diverged != nullptr) {
         n->env.diverged(n->env.context, index);
     } else if (n_differ > 0 && !n->digests->has_logged) {
         n->digests->has_logged = true;

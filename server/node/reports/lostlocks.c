@@ -36,7 +36,7 @@ static void log_lost_lock(struct node *n, const struct lock_loss *l)
         snprintf(renewal, sizeof(renewal), "last renewed %" PRIu64 " ms ago",
                  node_lease_now_ms(n) - l->renewed_ms);
     }
-    if (l->reason != NULL) {
+    if (l->reason != nullptr) {
         limit = &n->lost_locks->breaks;
         snprintf(cause, sizeof(cause), "it was \"%s\"", l->reason);
     }
@@ -56,10 +56,10 @@ static void log_lost_lock(struct node *n, const struct lock_loss *l)
 void node_log_lost_locks(struct node *n, raft_index index,
                          const struct lock_loss *list)
 {
-    if (list == NULL || !node_leads(n) || index <= n->lost_locks->old_index) {
+    if (list == nullptr || !node_leads(n) || index <= n->lost_locks->old_index) {
         return;
     }
-    for (const struct lock_loss *l = list; l != NULL; l = l->next) {
+    for (const struct lock_loss *l = list; l != nullptr; l = l->next) {
         log_lost_lock(n, l);
     }
 }

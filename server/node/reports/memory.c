@@ -29,7 +29,7 @@ static uint64_t quota_of(const struct node *n, raft_id id)
 {
     const struct member_report *r = node_report_of(n, id);
 
-    if (r != NULL) {
+    if (r != nullptr) {
         return r->last->memory_quota;
     }
     return id == n->config.id ? n->config.memory_quota_bytes : 0;
@@ -85,7 +85,7 @@ const char *node_memory_full_message(const struct node *n, struct arena *arena)
     struct node_memory m = node_memory(n);
 
     if (!m.is_full) {
-        return NULL;
+        return nullptr;
     }
     return arena_printf(
         arena,
@@ -106,7 +106,7 @@ static void log_change(const struct node *n)
 
     arena_init(&arena);
     problem = node_memory_full_message(n, &arena);
-    if (problem != NULL) {
+    if (problem != nullptr) {
         log_line(LOG_ERROR, "new puts, leases and locks are rejected: %s",
                  problem);
     } else {

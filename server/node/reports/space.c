@@ -38,7 +38,7 @@ bool node_reports_full(const struct node *n, raft_id id)
     const Pawl__Peer__V1__Report *r = node_current_report(n, id);
 
     return id == n->config.id ? n->space->is_full
-                              : r != NULL && r->is_disk_full;
+                              : r != nullptr && r->is_disk_full;
 }
 
 bool node_member_is_full(const struct node *n, raft_id id)
@@ -78,7 +78,7 @@ bool node_rejects_for_space(struct node *n, const uint8_t *data, size_t size)
     }
     arena_init(&arena);
     c = pawl__command__v1__command__unpack(&arena.allocator, size, data);
-    rejects = c != NULL &&
+    rejects = c != nullptr &&
               (is_disk_full ? command_uses_space(c) : command_adds_data(c));
     arena_release(&arena);
     return rejects;

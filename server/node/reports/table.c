@@ -23,7 +23,7 @@ struct member_report *node_report_of(const struct node *n, raft_id id)
             return &n->reports->rows[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 size_t node_report_count(const struct node *n)
@@ -42,7 +42,7 @@ const Pawl__Peer__V1__Report *node_current_report(const struct node *n,
 {
     const struct member_report *r = node_report_of(n, id);
 
-    return r != NULL && !r->is_expired ? r->last : NULL;
+    return r != nullptr && !r->is_expired ? r->last : nullptr;
 }
 
 struct node_reports *node_reports_new(void)
@@ -53,7 +53,7 @@ struct node_reports *node_reports_new(void)
 void node_reports_free(struct node_reports *t)
 {
     for (size_t i = 0; i < t->n_rows; i++) {
-        pawl__peer__v1__report__free_unpacked(t->rows[i].last, NULL);
+        pawl__peer__v1__report__free_unpacked(t->rows[i].last, nullptr);
     }
     free(t->rows);
     free(t);
@@ -64,16 +64,16 @@ void node_reports_put(struct node *n, raft_id from, struct slice encoded)
     struct node_reports *t = n->reports;
     struct member_report *r = node_report_of(n, from);
     Pawl__Peer__V1__Report *report =
-        pawl__peer__v1__report__unpack(NULL, encoded.size, encoded.data);
+        pawl__peer__v1__report__unpack(nullptr, encoded.size, encoded.data);
 
-    if (report == NULL) {
+    if (report == nullptr) {
         return;
     }
-    if (r == NULL) {
+    if (r == nullptr) {
         ARRAY_APPEND(t->rows, t->n_rows, (struct member_report){.id = from});
         r = &t->rows[t->n_rows - 1];
     }
-    pawl__peer__v1__report__free_unpacked(r->last, NULL);
+    pawl__peer__v1__report__free_unpacked(r->last, nullptr);
     r->last = report;
     r->received_ms = node_now_ms(n);
     r->is_expired = false;
@@ -83,7 +83,7 @@ void node_reports_link_lost(struct node *n, raft_id id)
 {
     struct member_report *r = node_report_of(n, id);
 
-    if (r != NULL) {
+    if (r != nullptr) {
         r->last->is_willing = false;
         r->last->digest_index = 0;
         r->check = (struct digest_check){};
@@ -94,7 +94,7 @@ void node_reports_link_lost(struct node *n, raft_id id)
 static bool is_member(const struct node *n, raft_id id)
 {
     return node_is_voter(n, id) ||
-           members_find(applier_member_set(n->applier), id) != NULL;
+           members_find(applier_member_set(n->applier), id) != nullptr;
 }
 
 void node_reports_expire(struct node *n, uint64_t now_ms)
@@ -108,7 +108,7 @@ void node_reports_expire(struct node *n, uint64_t now_ms)
 
         r->is_expired = now_ms - r->received_ms >= expiry_ms;
         if (r->is_expired && !is_member(n, r->id)) {
-            pawl__peer__v1__report__free_unpacked(r->last, NULL);
+            pawl__peer__v1__report__free_unpacked(r->last, nullptr);
             ARRAY_REMOVE(t->rows, t->n_rows, i - 1);
         }
     }

@@ -42,7 +42,7 @@ static void open_at(const char *endpoints)
     pawl_close(p);
     p = pawl_open(&(struct pawl_options){.endpoints = endpoints,
                                          .endpoints_in_order = true},
-                  NULL);
+                  nullptr);
 }
 
 static void setup(void)
@@ -55,7 +55,7 @@ static void setup(void)
 static void teardown(void)
 {
     pawl_close(p);
-    p = NULL;
+    p = nullptr;
     fake_stop(&one);
     fake_stop(&two);
 }
@@ -64,7 +64,7 @@ static struct pawl_hold *hold(void)
 {
     struct pawl_hold *h;
 
-    ck_assert_int_eq(pawl_lock_hold(p, pawl_text("n"), NULL, &h), PAWL_OK);
+    ck_assert_int_eq(pawl_lock_hold(p, pawl_text("n"), nullptr, &h), PAWL_OK);
     return h;
 }
 
@@ -81,7 +81,7 @@ TEST(failed_comparison_of_the_endpoints_is_retried)
     snprintf(list, sizeof(list), "%s,%s", one.address, two.address);
     open_at(list);
     two.cluster_id = 0xb;
-    ck_assert_int_eq(pawl_lock_hold(p, pawl_text("n"), NULL, &h),
+    ck_assert_int_eq(pawl_lock_hold(p, pawl_text("n"), nullptr, &h),
                      PAWL_CLUSTER_ID_MISMATCH);
     two.cluster_id = one.cluster_id;
     hold_once();
@@ -130,7 +130,7 @@ static void read_keys(void)
     struct pawl_watch *w =
         watch((struct pawl_watch_options){.current_keys = true});
 
-    ck_assert_int_eq(pawl_watch_next(w, -1, NULL), PAWL_OK);
+    ck_assert_int_eq(pawl_watch_next(w, -1, nullptr), PAWL_OK);
     pawl_watch_stop(w);
 }
 
@@ -143,9 +143,9 @@ TEST(watch_without_a_first_heartbeat_is_reopened_except_at_an_etcd, .runs = 2)
     f->confirms_watches = true;
     open_at(f->address);
     w = watch((struct pawl_watch_options){.progress = true});
-    ck_assert_int_eq(pawl_watch_next(w, -1, NULL), PAWL_OK);
+    ck_assert_int_eq(pawl_watch_next(w, -1, nullptr), PAWL_OK);
     pass_time(7000, read_keys);
-    ck_assert_int_eq(pawl_watch_next(w, 0, NULL),
+    ck_assert_int_eq(pawl_watch_next(w, 0, nullptr),
                      f->is_etcd ? PAWL_TIMEOUT : PAWL_OK);
     pawl_watch_stop(w);
 }
@@ -209,7 +209,7 @@ TEST(lock_is_lost_unless_the_subscription_completes_its_list, .runs = 2)
     ck_assert_int_eq(pawl_keepalive_status(h->keepalive), PAWL_OK);
     pass_time(100, read_keys);
     pawl_keepalive_error(h->keepalive, text, sizeof(text));
-    ck_assert_int_eq(strstr(text, "recently confirmed") == NULL,
+    ck_assert_int_eq(strstr(text, "recently confirmed") == nullptr,
                      one.lists_locks);
     pass_time(1000, read_keys);
     ck_assert_int_eq(pawl_hold_release(p, h),
@@ -221,8 +221,8 @@ TEST(watch_whose_stream_does_not_begin_is_stale_despite_a_long_timeout)
     struct pawl_watch *w;
 
     pawl_set_call_timeout(p, 600000);
-    fake_respond_with(&one, FAKE_WATCH, FAKE_NO_RESPONSE, GRPC_OK, NULL);
-    fake_respond_with(&one, FAKE_WATCH, FAKE_NO_RESPONSE, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_WATCH, FAKE_NO_RESPONSE, GRPC_OK, nullptr);
+    fake_respond_with(&one, FAKE_WATCH, FAKE_NO_RESPONSE, GRPC_OK, nullptr);
     w = watch((struct pawl_watch_options){.current_keys = true});
     fake_await_calls(&one, FAKE_WATCH, 1);
     pass_time(7000, hold_once);
@@ -238,12 +238,12 @@ TEST(watch_beyond_the_limit_of_streams_fails_alone, .runs = 2)
     pawl_set_call_timeout(p, 3000);
     for (int i = 0; i < FAKE_STREAMS; i++) {
         w[i] = watch((struct pawl_watch_options){.progress = true});
-        ck_assert_int_eq(pawl_watch_next(w[i], -1, NULL), PAWL_OK);
+        ck_assert_int_eq(pawl_watch_next(w[i], -1, nullptr), PAWL_OK);
     }
     extra = watch((struct pawl_watch_options){.current_keys = _i == 1});
     pass_time(4000, hold_once);
     ck_assert_uint_eq(fake_calls(&one, FAKE_WATCH), FAKE_STREAMS);
-    ck_assert_int_eq(pawl_watch_next(extra, 0, NULL), PAWL_UNAVAILABLE);
+    ck_assert_int_eq(pawl_watch_next(extra, 0, nullptr), PAWL_UNAVAILABLE);
     pawl_watch_error(extra, text, sizeof(text));
     ck_assert_ptr_nonnull(strstr(text, "limit on concurrent streams"));
     pawl_watch_stop(extra);
@@ -260,9 +260,9 @@ TEST(J1_each_write_of_a_registration_has_one_sequence)
 
     snprintf(list, sizeof(list), "%s,%s", two.address, one.address);
     open_at(list);
-    fake_respond_with(&two, FAKE_TXN, FAKE_DROP, GRPC_OK, NULL);
-    fake_respond_with(&one, FAKE_TXN, FAKE_RESPOND, GRPC_OK, NULL);
-    fake_respond_with(&one, FAKE_TXN, FAKE_NO_RESPONSE, GRPC_OK, NULL);
+    fake_respond_with(&two, FAKE_TXN, FAKE_DROP, GRPC_OK, nullptr);
+    fake_respond_with(&one, FAKE_TXN, FAKE_RESPOND, GRPC_OK, nullptr);
+    fake_respond_with(&one, FAKE_TXN, FAKE_NO_RESPONSE, GRPC_OK, nullptr);
     ck_assert_int_eq(pawl_register(p, pawl_text("a"), pawl_text("1"), 0, &r),
                      PAWL_OK);
     fake_await_calls(&one, FAKE_TXN, 2);

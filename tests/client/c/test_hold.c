@@ -30,7 +30,7 @@ static struct pawl *p;
 static void setup(void)
 {
     fake_start(&f);
-    p = pawl_open(&(struct pawl_options){.endpoints = f.address}, NULL);
+    p = pawl_open(&(struct pawl_options){.endpoints = f.address}, nullptr);
     ck_assert_ptr_nonnull(p);
 }
 
@@ -51,7 +51,7 @@ static void send_message(const struct message *m, int64_t lease)
     report.holds = m->holds;
     report.holder_token = m->holds ? HOLDER_TOKEN : 0;
     report.ended = m->ended;
-    report.reason = bytes_to(pawl_text(m->reason != NULL ? m->reason : ""));
+    report.reason = bytes_to(pawl_text(m->reason != nullptr ? m->reason : ""));
     header.revision = REPORT_REVISION;
     to.header = &header;
     to.reports = &list;
@@ -70,7 +70,7 @@ static struct pawl_waiter *start_waiter(void)
     pthread_mutex_lock(&f.mutex);
     f.held_by_other = true;
     pthread_mutex_unlock(&f.mutex);
-    ck_assert_int_eq(pawl_lock_hold_start(p, pawl_text("n"), NULL, &w),
+    ck_assert_int_eq(pawl_lock_hold_start(p, pawl_text("n"), nullptr, &w),
                      PAWL_OK);
     ck_assert(!pawl_waiter_wait(w, SETTLE_MS));
     fake_await_calls(&f, FAKE_SUBSCRIBE, 1);
@@ -159,7 +159,7 @@ TEST(newest_report_of_the_key_counts_if_reports_overtake_the_acquire,
     struct pawl_hold *h;
 
     pawl_set_call_timeout(p, 300);
-    fake_respond_with(&f, FAKE_ACQUIRE, FAKE_NO_RESPONSE, GRPC_OK, NULL);
+    fake_respond_with(&f, FAKE_ACQUIRE, FAKE_NO_RESPONSE, GRPC_OK, nullptr);
     w = start_waiter();
     send_message(&early[_i].first, last_lease());
     send_message(&early[_i].second, last_lease());
@@ -179,7 +179,7 @@ static struct pawl_hold *hold_and_receive(const struct message *m)
 {
     struct pawl_hold *h;
 
-    ck_assert_int_eq(pawl_lock_hold(p, pawl_text("n"), NULL, &h), PAWL_OK);
+    ck_assert_int_eq(pawl_lock_hold(p, pawl_text("n"), nullptr, &h), PAWL_OK);
     fake_await_calls(&f, FAKE_SUBSCRIBE, 1);
     send_message(m, h->lock->lease);
     return h;

@@ -24,7 +24,7 @@ static void setup(void)
     fake_start(&one);
     fake_start(&two);
     snprintf(list, sizeof(list), "%s,%s", one.address, two.address);
-    p = pawl_open(&o, NULL);
+    p = pawl_open(&o, nullptr);
     ck_assert_ptr_nonnull(p);
 }
 
@@ -54,7 +54,7 @@ TEST(lease_lives_from_grant_to_revoke)
     ck_assert_mem_eq(info->keys[1].data, "\0\xff", 2);
     ck_assert_int_eq(pawl_lease_list(p, &list), PAWL_OK);
     ck_assert_int_eq(list->leases[0], -5);
-    ck_assert_int_eq(pawl_lease_revoke(p, 0x77, NULL), PAWL_OK);
+    ck_assert_int_eq(pawl_lease_revoke(p, 0x77, nullptr), PAWL_OK);
     ck_assert_int_eq(one.revoked, 0x77);
     pawl_free(granted);
     pawl_free(renewed);
@@ -74,38 +74,38 @@ TEST(renewal_of_an_ended_lease_is_not_found)
 
 TEST(grant_of_a_chosen_id_is_not_retried_if_it_may_be_applied)
 {
-    fake_respond_with(&one, FAKE_GRANT, FAKE_DROP, GRPC_OK, NULL);
-    ck_assert_int_eq(pawl_lease_grant(p, 60, 7, NULL), PAWL_MAYBE_APPLIED);
+    fake_respond_with(&one, FAKE_GRANT, FAKE_DROP, GRPC_OK, nullptr);
+    ck_assert_int_eq(pawl_lease_grant(p, 60, 7, nullptr), PAWL_MAYBE_APPLIED);
     ck_assert_uint_eq(fake_calls(&two, FAKE_GRANT), 0);
 }
 
 TEST(revoke_with_a_lost_response_succeeds)
 {
-    fake_respond_with(&one, FAKE_REVOKE, FAKE_DROP, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_REVOKE, FAKE_DROP, GRPC_OK, nullptr);
     fake_respond_with(&two, FAKE_REVOKE, FAKE_FAIL,
                       status_code(ST_LEASE_NOT_FOUND),
                       status_text(ST_LEASE_NOT_FOUND));
-    ck_assert_int_eq(pawl_lease_revoke(p, 7, NULL), PAWL_OK);
+    ck_assert_int_eq(pawl_lease_revoke(p, 7, nullptr), PAWL_OK);
     ck_assert_str_eq(pawl_error(p), "");
     fake_respond_with(&two, FAKE_REVOKE, FAKE_FAIL,
                       status_code(ST_LEASE_NOT_FOUND),
                       status_text(ST_LEASE_NOT_FOUND));
-    ck_assert_int_eq(pawl_lease_revoke(p, 7, NULL), PAWL_NOT_FOUND);
+    ck_assert_int_eq(pawl_lease_revoke(p, 7, nullptr), PAWL_NOT_FOUND);
 }
 
 static enum pawl_status release(void)
 {
-    return pawl_lock_release(p, pawl_text("n/7"), 17, NULL);
+    return pawl_lock_release(p, pawl_text("n/7"), 17, nullptr);
 }
 
 static enum pawl_status end_lease(void)
 {
-    return pawl_lease_revoke(p, 7, NULL);
+    return pawl_lease_revoke(p, 7, nullptr);
 }
 
 static enum pawl_status grant(void)
 {
-    return pawl_lease_grant(p, 60, 0, NULL);
+    return pawl_lease_grant(p, 60, 0, nullptr);
 }
 
 static const struct {
@@ -126,10 +126,10 @@ TEST(idempotent_write_without_a_response_is_maybe_applied,
      * The call must not report "nothing was changed", because the lock may be
      * free now.
      */
-    fake_respond_with(&one, m, FAKE_DROP, GRPC_OK, NULL);
+    fake_respond_with(&one, m, FAKE_DROP, GRPC_OK, nullptr);
     for (int i = 1; i < FAKE_STEPS; i++) {
-        fake_respond_with(&one, m, FAKE_NO_RESPONSE, GRPC_OK, NULL);
-        fake_respond_with(&two, m, FAKE_NO_RESPONSE, GRPC_OK, NULL);
+        fake_respond_with(&one, m, FAKE_NO_RESPONSE, GRPC_OK, nullptr);
+        fake_respond_with(&two, m, FAKE_NO_RESPONSE, GRPC_OK, nullptr);
     }
     pawl_set_call_timeout(p, 300);
     ck_assert_int_eq(idempotent[_i].call(), PAWL_MAYBE_APPLIED);
@@ -211,8 +211,8 @@ TEST(lease_is_lost_after_a_ttl_without_a_renewal)
     char text[PAWL_ERROR_BYTES];
 
     for (int i = 0; i < FAKE_STEPS; i++) {
-        fake_respond_with(&one, FAKE_RENEW, FAKE_NO_RESPONSE, GRPC_OK, NULL);
-        fake_respond_with(&two, FAKE_RENEW, FAKE_NO_RESPONSE, GRPC_OK, NULL);
+        fake_respond_with(&one, FAKE_RENEW, FAKE_NO_RESPONSE, GRPC_OK, nullptr);
+        fake_respond_with(&two, FAKE_RENEW, FAKE_NO_RESPONSE, GRPC_OK, nullptr);
     }
     k = pawl_keepalive_start(p, 7, 1);
     ck_assert(fd_is_readable(pawl_keepalive_fd(k), -1));
@@ -266,7 +266,7 @@ TEST(loss_is_final_even_if_a_late_renewal_succeeds)
     struct pawl_keepalive *k;
 
     fake_set_ttl(&one, 2000);
-    fake_respond_with(&one, FAKE_RENEW, FAKE_HELD, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_RENEW, FAKE_HELD, GRPC_OK, nullptr);
     k = pawl_keepalive_start(p, 7, 1000);
     fake_await_calls(&one, FAKE_RENEW, 1);
     forward_s = 600;
@@ -281,7 +281,7 @@ TEST(I5_lease_is_lost_when_the_machine_sleeps_for_its_ttl)
 {
     struct pawl_keepalive *k;
 
-    fake_respond_with(&one, FAKE_RENEW, FAKE_NO_RESPONSE, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_RENEW, FAKE_NO_RESPONSE, GRPC_OK, nullptr);
     k = pawl_keepalive_start(p, 7, 1000);
     forward_s = 1000;
     ck_assert_int_eq(pawl_keepalive_status(k), PAWL_LOST);
@@ -294,12 +294,12 @@ TEST(I5_ttl_counts_from_when_the_renewal_was_sent)
     struct pawl_keepalive *k;
 
     fake_set_ttl(&one, 2000);
-    fake_respond_with(&one, FAKE_RENEW, FAKE_HELD, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_RENEW, FAKE_HELD, GRPC_OK, nullptr);
     k = pawl_keepalive_start(p, 7, 1000);
     fake_await_calls(&one, FAKE_RENEW, 1);
     forward_s = 100;
     fake_let_go(&one);
-    wait_until(pawl_keepalive_remaining_ms(k) > 1000000, poll(NULL, 0, 1));
+    wait_until(pawl_keepalive_remaining_ms(k) > 1000000, poll(nullptr, 0, 1));
     ck_assert_uint_le(pawl_keepalive_remaining_ms(k), 1900000);
     pawl_keepalive_stop(k);
 }
@@ -308,7 +308,7 @@ TEST(keepalive_survives_the_loss_of_a_server)
 {
     struct pawl_keepalive *k;
 
-    fake_respond_with(&one, FAKE_RENEW, FAKE_DROP, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_RENEW, FAKE_DROP, GRPC_OK, nullptr);
     k = pawl_keepalive_start(p, 7, 10);
     while (pawl_keepalive_remaining_ms(k) <= 10000) {
         ck_assert(!fd_is_readable(pawl_keepalive_fd(k), 1));
@@ -322,7 +322,7 @@ static struct pawl *open_single(void)
 {
     struct pawl_options o = {.endpoints = one.address};
 
-    return pawl_open(&o, NULL);
+    return pawl_open(&o, nullptr);
 }
 
 TEST(leases_at_an_etcd_are_renewed_one_by_one)
@@ -339,7 +339,7 @@ TEST(leases_at_an_etcd_are_renewed_one_by_one)
     }
     for (int i = 0; i < 2; i++) {
         wait_until(pawl_keepalive_remaining_ms(k[i]) > 1000000,
-                   poll(NULL, 0, 1));
+                   poll(nullptr, 0, 1));
         pawl_keepalive_stop(k[i]);
     }
     ck_assert_uint_eq(fake_calls(&one, FAKE_RENEW), 2);
@@ -370,8 +370,8 @@ TEST(renewal_without_a_response_is_retried_over_a_new_connection)
 {
     struct pawl *single = open_single();
 
-    fake_respond_with(&one, FAKE_RENEW, FAKE_NO_RESPONSE, GRPC_OK, NULL);
-    ck_assert_int_eq(pawl_lease_keepalive(single, 7, NULL), PAWL_OK);
+    fake_respond_with(&one, FAKE_RENEW, FAKE_NO_RESPONSE, GRPC_OK, nullptr);
+    ck_assert_int_eq(pawl_lease_keepalive(single, 7, nullptr), PAWL_OK);
     ck_assert_uint_eq(fake_calls(&one, FAKE_RENEW), 2);
     pawl_close(single);
 }
@@ -381,7 +381,7 @@ TEST(keepalive_stops_during_a_renewal)
     struct pawl_keepalive *k;
     uint64_t start = clock_ms();
 
-    fake_respond_with(&one, FAKE_RENEW, FAKE_NO_RESPONSE, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_RENEW, FAKE_NO_RESPONSE, GRPC_OK, nullptr);
     k = pawl_keepalive_start(p, 7, 1000);
     fake_await_calls(&one, FAKE_RENEW, 1);
     pawl_keepalive_stop(k);
@@ -401,7 +401,7 @@ static enum pawl_status hold_once(const struct pawl_lock_options *o)
     struct pawl_hold *h;
     enum pawl_status st = pawl_lock_hold(p, pawl_text("n"), o, &h);
 
-    ck_assert((st == PAWL_OK) == (h != NULL));
+    ck_assert((st == PAWL_OK) == (h != nullptr));
     ck_assert_int_eq(pawl_hold_release(p, h), PAWL_OK);
     return st;
 }
@@ -428,11 +428,11 @@ TEST(lock_has_a_ttl_of_10_s_and_a_wait_without_an_end_by_default)
     struct pawl_hold *h;
 
     pawl_set_call_timeout(p, 100);
-    ck_assert_int_eq(pawl_lock_hold(p, pawl_text("n"), NULL, &h), PAWL_OK);
+    ck_assert_int_eq(pawl_lock_hold(p, pawl_text("n"), nullptr, &h), PAWL_OK);
     ck_assert_int_eq(h->lock->ttl_s, 10);
     ck_assert_int_eq(pawl_hold_release(p, h), PAWL_OK);
     one.held_by_other = true;
-    ck_assert_int_eq(pawl_lock_hold_start(p, pawl_text("n"), NULL, &w),
+    ck_assert_int_eq(pawl_lock_hold_start(p, pawl_text("n"), nullptr, &w),
                      PAWL_OK);
     ck_assert(!fd_is_readable(pawl_waiter_fd(w), 500));
     ck_assert_int_eq(pawl_waiter_finish(p, w, &h), PAWL_TIMEOUT);
@@ -440,8 +440,8 @@ TEST(lock_has_a_ttl_of_10_s_and_a_wait_without_an_end_by_default)
 
 TEST(J1_repeated_acquire_has_the_same_lease)
 {
-    fake_respond_with(&one, FAKE_ACQUIRE, FAKE_DROP, GRPC_OK, NULL);
-    ck_assert_int_eq(hold_once(NULL), PAWL_OK);
+    fake_respond_with(&one, FAKE_ACQUIRE, FAKE_DROP, GRPC_OK, nullptr);
+    ck_assert_int_eq(hold_once(nullptr), PAWL_OK);
     ck_assert_uint_eq(fake_calls(&one, FAKE_ACQUIRE), 1);
     ck_assert_uint_eq(fake_calls(&two, FAKE_ACQUIRE), 1);
     ck_assert_int_ne(one.leases[0], 0);
@@ -457,7 +457,7 @@ TEST(late_grant_is_trusted_only_after_a_renewal, .runs = 2)
     struct pawl_hold *h;
 
     fake_set_ttl(&one, _i == 0 ? 6000 : 0);
-    fake_respond_with(&one, FAKE_ACQUIRE, FAKE_HELD, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_ACQUIRE, FAKE_HELD, GRPC_OK, nullptr);
     ck_assert_int_eq(pawl_lock_hold_start(p, pawl_text("n"), &o, &w), PAWL_OK);
     fake_await_calls(&one, FAKE_ACQUIRE, 1);
     forward_s = 800;
@@ -481,7 +481,7 @@ TEST(transient_rejection_ends_a_try_but_no_wait,
                      PAWL_OK);
     reject(&one, FAKE_GRANT, transient[_i]);
     reject(&two, FAKE_ACQUIRE, transient[_i]);
-    ck_assert_int_eq(hold_once(NULL), PAWL_OK);
+    ck_assert_int_eq(hold_once(nullptr), PAWL_OK);
 }
 
 TEST(wait_ends_if_the_stream_of_grants_is_denied)
@@ -511,10 +511,10 @@ TEST(error_without_a_name_ends_no_wait_and_no_watch,
 
     fail_twice(FAKE_GRANT, of_proxy[_i]);
     fail_twice(FAKE_ACQUIRE, of_proxy[_i]);
-    ck_assert_int_eq(hold_once(NULL), PAWL_OK);
+    ck_assert_int_eq(hold_once(nullptr), PAWL_OK);
     fail_twice(FAKE_WATCH, of_proxy[_i]);
     ck_assert_int_eq(pawl_watch_start(p, pawl_text("a"), &o, &w), PAWL_OK);
-    ck_assert_int_eq(pawl_watch_next(w, -1, NULL), PAWL_OK);
+    ck_assert_int_eq(pawl_watch_next(w, -1, nullptr), PAWL_OK);
     pawl_watch_stop(w);
 }
 
@@ -562,7 +562,7 @@ static void *cancel_after_request(void *fd)
 {
     fake_await_calls(&one, FAKE_ACQUIRE, 1);
     eventfd_write(*(int *)fd, 1);
-    return NULL;
+    return nullptr;
 }
 
 /* The descriptor is 0, as in a daemon that has closed its standard input. */
@@ -572,25 +572,25 @@ TEST(cancelled_wait_revokes_its_lease)
     struct pawl_lock_options o = {.wait_ms = -1, .cancel_fd = &fd};
     pthread_t thread;
 
-    fake_respond_with(&one, FAKE_ACQUIRE, FAKE_NO_RESPONSE, GRPC_OK, NULL);
-    pthread_create(&thread, NULL, cancel_after_request, &fd);
+    fake_respond_with(&one, FAKE_ACQUIRE, FAKE_NO_RESPONSE, GRPC_OK, nullptr);
+    pthread_create(&thread, nullptr, cancel_after_request, &fd);
     ck_assert_int_eq(hold_once(&o), PAWL_TIMEOUT);
     ck_assert_str_eq(pawl_error(p), "interrupted");
-    pthread_join(thread, NULL);
+    pthread_join(thread, nullptr);
     ck_assert_uint_eq(fake_calls(&one, FAKE_REVOKE), 1);
 }
 
 TEST(lease_that_ended_in_the_queue_is_replaced)
 {
     reject(&one, FAKE_ACQUIRE, ST_LOCK_LOST);
-    ck_assert_int_eq(hold_once(NULL), PAWL_OK);
+    ck_assert_int_eq(hold_once(nullptr), PAWL_OK);
     ck_assert_int_ne(one.leases[0], one.leases[1]);
 }
 
 TEST(lease_that_ended_before_the_acquire_is_replaced)
 {
     reject(&one, FAKE_ACQUIRE, ST_LEASE_NOT_FOUND);
-    ck_assert_int_eq(hold_once(NULL), PAWL_OK);
+    ck_assert_int_eq(hold_once(nullptr), PAWL_OK);
     ck_assert_uint_eq(fake_calls(&one, FAKE_GRANT), 2);
     ck_assert_int_ne(one.leases[0], one.leases[1]);
 }
@@ -599,7 +599,7 @@ TEST(release_of_a_hold_does_not_claim_that_the_lock_is_still_held)
 {
     struct pawl_hold *hold;
 
-    ck_assert_int_eq(pawl_lock_hold(p, pawl_text("n"), NULL, &hold), PAWL_OK);
+    ck_assert_int_eq(pawl_lock_hold(p, pawl_text("n"), nullptr, &hold), PAWL_OK);
     fake_respond_with(&one, FAKE_REVOKE, FAKE_FAIL, GRPC_PERMISSION_DENIED,
                       status_text(ST_PERMISSION_DENIED));
     ck_assert_int_eq(pawl_hold_release(p, hold), PAWL_MAYBE_APPLIED);
@@ -633,12 +633,12 @@ TEST(watches_do_not_use_up_the_streams_for_renewals)
     struct pawl_keepalive *k;
 
     for (int i = 0; i < FAKE_STREAMS; i++) {
-        ck_assert_int_eq(pawl_watch_start(p, pawl_text("a"), NULL, &w[i]),
+        ck_assert_int_eq(pawl_watch_start(p, pawl_text("a"), nullptr, &w[i]),
                          PAWL_OK);
     }
     fake_await_calls(&one, FAKE_WATCH, FAKE_STREAMS);
     k = pawl_keepalive_start(p, 7, 100000);
-    wait_until(fake_calls(&one, FAKE_RENEW) > 0, poll(NULL, 0, 1));
+    wait_until(fake_calls(&one, FAKE_RENEW) > 0, poll(nullptr, 0, 1));
     pawl_keepalive_stop(k);
     for (int i = 0; i < FAKE_STREAMS; i++) {
         pawl_watch_stop(w[i]);
@@ -654,7 +654,7 @@ TEST(registration_ends_if_its_key_may_not_be_put_back)
     ck_assert_int_eq(pawl_register(p, pawl_text("a"), pawl_text("1"), 0, &r),
                      PAWL_OK);
     reject(&one, FAKE_TXN, ST_PERMISSION_DENIED);
-    wait_until(fake_calls(&one, FAKE_REVOKE) > 0, poll(NULL, 0, 1));
+    wait_until(fake_calls(&one, FAKE_REVOKE) > 0, poll(nullptr, 0, 1));
     pawl_registration_error(r, text, sizeof(text));
     ck_assert_str_eq(text, status_text(ST_PERMISSION_DENIED));
     ck_assert_int_eq(pawl_registration_close(p, r), PAWL_OK);
@@ -670,7 +670,7 @@ TEST(watch_with_large_unread_keys_is_not_current_without_a_stream)
     ck_assert_int_eq(pawl_watch_start(p, pawl_text("a"), &o, &w), PAWL_OK);
     ck_assert(fd_is_readable(pawl_watch_fd(w), -1));
     wait_until(fake_calls(&one, FAKE_WATCH) > 0 || !pawl_watch_is_current(w),
-               poll(NULL, 0, 1));
+               poll(nullptr, 0, 1));
     pawl_watch_stop(w);
 }
 
@@ -680,7 +680,7 @@ TEST(watch_without_a_recent_message_is_not_current)
     struct pawl_watch *w;
 
     ck_assert_int_eq(pawl_watch_start(p, pawl_text("a"), &o, &w), PAWL_OK);
-    ck_assert_int_eq(pawl_watch_next(w, -1, NULL), PAWL_OK);
+    ck_assert_int_eq(pawl_watch_next(w, -1, nullptr), PAWL_OK);
     ck_assert(pawl_watch_is_current(w));
     forward_s = IDLE_TIMEOUT_MS / 1000;
     ck_assert(!pawl_watch_is_current(w));

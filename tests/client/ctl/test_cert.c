@@ -54,7 +54,7 @@ static int run(char **argv)
     free(err);
     ctl.out = open_memstream(&out, &out_size);
     ctl.err = open_memstream(&err, &err_size);
-    while (argv[argc] != NULL) {
+    while (argv[argc] != nullptr) {
         argc++;
     }
     code = ctl_main(&ctl, argc, argv);
@@ -64,7 +64,7 @@ static int run(char **argv)
 }
 
 #define W(word) ((char[]){word})
-#define CERT(...) run((char *[]){W("pawlctl"), W("cert"), __VA_ARGS__, NULL})
+#define CERT(...) run((char *[]){W("pawlctl"), W("cert"), __VA_ARGS__, nullptr})
 
 static mode_t mode_of(const char *path)
 {
@@ -79,7 +79,7 @@ static char *text_of(const char *path)
     char *text = mem_alloc(1 << 14, 1);
     FILE *f = fopen(path, "r");
 
-    ck_assert_msg(f != NULL, "%s is missing", path);
+    ck_assert_msg(f != nullptr, "%s is missing", path);
     ck_assert_uint_gt(fread(text, 1, (1 << 14) - 1, f), 0);
     fclose(f);
     return text;
@@ -87,7 +87,7 @@ static char *text_of(const char *path)
 
 static struct cert_info info_of(const char *path)
 {
-    char *text = text_of(path), *error = NULL;
+    char *text = text_of(path), *error = nullptr;
     struct cert_info info;
 
     ck_assert_msg(cert_read(text, &info, &error), "%s", error);

@@ -27,7 +27,7 @@ static void setup(void)
 {
     fake_start(&fake);
     setenv("PAWLCTL_ENDPOINTS", fake.address, 1);
-    out = err = NULL;
+    out = err = nullptr;
 }
 
 static void teardown(void)
@@ -47,7 +47,7 @@ static int run(char **argv)
     free(err);
     ctl.out = open_memstream(&out, &out_size);
     ctl.err = open_memstream(&err, &err_size);
-    while (argv[argc] != NULL) {
+    while (argv[argc] != nullptr) {
         argc++;
     }
     code = ctl_main(&ctl, argc, argv);
@@ -56,7 +56,7 @@ static int run(char **argv)
     return code;
 }
 
-#define RUN(...) run((char *[]){(char[]){"pawlctl"}, __VA_ARGS__, NULL})
+#define RUN(...) run((char *[]){(char[]){"pawlctl"}, __VA_ARGS__, nullptr})
 #define W(word) ((char[]){word})
 
 TEST(put_get_del)
@@ -78,7 +78,7 @@ TEST(unreadable_backup_does_not_replace_the_old_file)
     char directory[] = "/tmp/pawl-test-XXXXXX", old[64];
 
     ck_assert_int_eq(EVP_Digest(FAKE_SNAPSHOT_DATA, strlen(FAKE_SNAPSHOT_DATA),
-                                fake.snapshot_hash, NULL, EVP_sha256(), NULL),
+                                fake.snapshot_hash, nullptr, EVP_sha256(), nullptr),
                      1);
     ck_assert_ptr_nonnull(mkdtemp(directory));
     snprintf(old, sizeof(old), "%s/pawl-20010101T000000Z.db", directory);
@@ -125,8 +125,8 @@ static int run_at(const struct ctl_subcommand *sub, const char *endpoints)
         "pawlctl --dial-timeout=1h --command-timeout=1h --endpoints=%s %s %s",
         endpoints, name, arguments);
     do {
-        argv[n] = strtok_r(n == 0 ? line : NULL, " ", &rest);
-    } while (argv[n++] != NULL);
+        argv[n] = strtok_r(n == 0 ? line : nullptr, " ", &rest);
+    } while (argv[n++] != nullptr);
     return run(argv);
 }
 
@@ -140,7 +140,7 @@ TEST(every_subcommand_fails_with_the_endpoints_of_two_clusters)
     fake.cluster_id = 1;
     other.cluster_id = 2;
     snprintf(both, sizeof(both), "%s,%s", fake.address, other.address);
-    for (size_t i = 0; (sub = ctl_subcommand_at(i)) != NULL; i++) {
+    for (size_t i = 0; (sub = ctl_subcommand_at(i)) != nullptr; i++) {
         FILE *input = tmpfile();
         int code;
 
@@ -204,7 +204,7 @@ TEST(txn_may_have_a_byte_order_mark_and_unicode_escapes)
     ck_assert_int_eq(
         run_txn(
             "\xef\xbb\xbf\r\nput '\\u00e9' \"\\u00E9x\\U0001f600\"\r\n\r\n\r\n",
-            NULL),
+            nullptr),
         CTL_OK);
     ck_assert_ptr_nonnull(
         strstr(fake.txn, "put \\u00e9 \xc3\xa9x\xf0\x9f\x98\x80"));
@@ -218,7 +218,7 @@ TEST(txn_reads_comparisons_and_two_lists_of_commands)
                 "lease(\"c\") > \"1f\"\n\n"
                 "put a 'x  y'\nget k\ndel --prefix b\n\n"
                 "get \"k\\tl\" z --limit=2\n\n",
-                NULL),
+                nullptr),
         CTL_OK);
     ck_assert_str_eq(err, "");
     ck_assert_str_eq(fake.txn, "mod a b = 0; value A\" != x; lease c > 31: "
@@ -258,8 +258,8 @@ static const struct {
 
 TEST(wrong_txn_is_not_sent, .runs = ARRAY_LENGTH(bad_txns))
 {
-    ck_assert_int_eq(run_txn(bad_txns[_i].input, NULL), CTL_USAGE);
-    ck_assert_msg(strstr(err, bad_txns[_i].error) != NULL, "%s", err);
+    ck_assert_int_eq(run_txn(bad_txns[_i].input, nullptr), CTL_USAGE);
+    ck_assert_msg(strstr(err, bad_txns[_i].error) != nullptr, "%s", err);
     ck_assert_uint_eq(fake_calls(&fake, FAKE_TXN), 0);
 }
 
@@ -327,17 +327,17 @@ TEST(server_without_a_leader_is_printed_with_its_reason)
 {
     fake.no_leader = "no quorum: 1 of 3 members reachable";
     for (int i = 0; i < FAKE_STEPS; i++) {
-        fake_respond_with(&fake, FAKE_RANGE, FAKE_NO_RESPONSE, GRPC_OK, NULL);
+        fake_respond_with(&fake, FAKE_RANGE, FAKE_NO_RESPONSE, GRPC_OK, nullptr);
     }
     ck_assert_int_eq(RUN(W("get"), W("k"), W("--command-timeout=1s")),
                      CTL_UNAVAILABLE);
     ck_assert_msg(strstr(err, ": no leader; no quorum: 1 of 3 members "
-                              "reachable\n") != NULL,
+                              "reachable\n") != nullptr,
                   "%s", err);
     ck_assert_int_eq(RUN(W("endpoint"), W("health"), W("--command-timeout=1s")),
                      CTL_UNAVAILABLE);
     ck_assert_msg(strstr(out, " is unhealthy: no leader; no quorum: 1 of 3 "
-                              "members reachable\n") != NULL,
+                              "members reachable\n") != nullptr,
                   "%s", out);
 }
 
@@ -411,7 +411,7 @@ TEST(lock_with_another_holder_is_not_acquired)
                      CTL_NOT_ACQUIRED);
     ck_assert_str_eq(err, "");
     /* A short wait still leaves time for the request, and for a retry. */
-    fake_respond_with(&fake, FAKE_ACQUIRE, FAKE_DROP, GRPC_OK, NULL);
+    fake_respond_with(&fake, FAKE_ACQUIRE, FAKE_DROP, GRPC_OK, nullptr);
     ck_assert_int_eq(RUN(W("lock"), W("n"), W("--timeout=1ms"), W("false")),
                      CTL_NOT_ACQUIRED);
 }
@@ -535,7 +535,7 @@ static pid_t start(char **argv, int *read_fd)
 }
 
 #define START(fd, ...)                                                         \
-    start((char *[]){(char[]){"pawlctl"}, __VA_ARGS__, NULL}, fd)
+    start((char *[]){(char[]){"pawlctl"}, __VA_ARGS__, nullptr}, fd)
 
 static void await_output(int fd)
 {
@@ -582,13 +582,13 @@ TEST(all_endpoints_get_the_request_at_the_same_time,
     setenv("PAWLCTL_ENDPOINTS", both, 1);
     pid = START(&fd, W("endpoint"), word, W("--command-timeout=1h"));
     for (int i = 0; i < 2; i++) {
-        connections[i] = accept(fds[i], NULL, NULL);
+        connections[i] = accept(fds[i], nullptr, nullptr);
         ck_assert_int_ge(connections[i], 0);
         close(fds[i]);
     }
     ck_assert(is_open(connections[0])); /* it has not timed out yet */
     kill(pid, SIGKILL);
-    ck_assert_int_eq(waitpid(pid, NULL, 0), pid);
+    ck_assert_int_eq(waitpid(pid, nullptr, 0), pid);
     close(fd);
 }
 
@@ -597,7 +597,7 @@ static void ck_assert_next_line(FILE *f, const char *words)
     char line[400] = "";
 
     ck_assert_ptr_nonnull(fgets(line, sizeof(line), f));
-    ck_assert_msg(strstr(line, words) != NULL, "%s", line);
+    ck_assert_msg(strstr(line, words) != nullptr, "%s", line);
 }
 
 TEST(keep_alive_continues_after_a_short_outage)
@@ -611,16 +611,16 @@ TEST(keep_alive_continues_after_a_short_outage)
     snprintf(both, sizeof(both), "%s,%s", fake.address, dead);
     setenv("PAWLCTL_ENDPOINTS", both, 1);
     fake_set_ttl(&fake, 6);
-    fake_respond_with(&fake, FAKE_RENEW, FAKE_RESPOND, GRPC_OK, NULL);
-    fake_respond_with(&fake, FAKE_RENEW, FAKE_NO_RESPONSE, GRPC_OK, NULL);
-    fake_respond_with(&fake, FAKE_RENEW, FAKE_NO_RESPONSE, GRPC_OK, NULL);
+    fake_respond_with(&fake, FAKE_RENEW, FAKE_RESPOND, GRPC_OK, nullptr);
+    fake_respond_with(&fake, FAKE_RENEW, FAKE_NO_RESPONSE, GRPC_OK, nullptr);
+    fake_respond_with(&fake, FAKE_RENEW, FAKE_NO_RESPONSE, GRPC_OK, nullptr);
     pid = START(&fd, W("lease"), W("keep-alive"), W("7"),
                 W("--command-timeout=500ms"));
     f = fdopen(fd, "r");
     ck_assert_next_line(f, "keepalived");
     ck_assert_next_line(f, "keepalived");
     kill(pid, SIGKILL);
-    ck_assert_int_eq(waitpid(pid, NULL, 0), pid);
+    ck_assert_int_eq(waitpid(pid, nullptr, 0), pid);
     fclose(f);
     close(dead_fd);
 }
@@ -633,14 +633,14 @@ TEST(waiting_lock_prints_the_holder)
 
     fake.held_by_other = true;
     fake_respond_with(&fake, FAKE_ACQUIRE, FAKE_RESPOND, GRPC_OK,
-                      NULL); /* the try */
-    fake_respond_with(&fake, FAKE_ACQUIRE, FAKE_NO_RESPONSE, GRPC_OK, NULL);
+                      nullptr); /* the try */
+    fake_respond_with(&fake, FAKE_ACQUIRE, FAKE_NO_RESPONSE, GRPC_OK, nullptr);
     pid = START(&fd, W("lock"), W("n"));
     f = fdopen(fd, "r");
     ck_assert_next_line(
         f, "Waiting for lock 'n': held by n/1 (token 17), 2 waiting\n");
     kill(pid, SIGKILL);
-    ck_assert_int_eq(waitpid(pid, NULL, 0), pid);
+    ck_assert_int_eq(waitpid(pid, nullptr, 0), pid);
     fclose(f);
 }
 
@@ -657,7 +657,7 @@ TEST(waiting_lock_prints_that_no_server_is_reachable)
     f = fdopen(fd, "r");
     ck_assert_next_line(f, "Waiting for lock 'n': no server is available: ");
     kill(pid, SIGKILL);
-    ck_assert_int_eq(waitpid(pid, NULL, 0), pid);
+    ck_assert_int_eq(waitpid(pid, nullptr, 0), pid);
     fclose(f);
     close(dead_fd);
 }
@@ -776,14 +776,14 @@ TEST(command_gets_sigterm_while_the_lock_is_held, .runs = ARRAY_LENGTH(stalls))
     for (int i = 0; i < FAKE_STEPS; i++) {
         fake_respond_with(&fake, FAKE_RENEW,
                           i == 0 ? FAKE_RESPOND : FAKE_NO_RESPONSE, GRPC_OK,
-                          NULL);
+                          nullptr);
     }
     ctl = START(&fd, subcommand, W("n"), W("--ttl=3s"), flag, W("--"), W("sh"),
                 W("-c"),
                 W("trap 'echo told; exit' TERM; tail -f /dev/null >&2 & wait"));
     f = fdopen(fd, "r");
     ck_assert_ptr_nonnull(fgets(said, sizeof(said), f));
-    ck_assert_msg(strstr(said, "about to be lost") != NULL, "%s", said);
+    ck_assert_msg(strstr(said, "about to be lost") != nullptr, "%s", said);
     ck_assert_ptr_nonnull(fgets(said, sizeof(said), f));
     ck_assert_str_eq(said, "told\n");
     ck_assert_int_eq(exit_code(ctl), CTL_LOST);
@@ -826,7 +826,7 @@ TEST(command_and_its_daemons_end_when_pawlctl_is_killed)
     await_output(fd);
     kill(pid, SIGKILL);
     await_end_of_output(fd);
-    ck_assert_int_eq(waitpid(pid, NULL, 0), pid);
+    ck_assert_int_eq(waitpid(pid, nullptr, 0), pid);
 }
 
 TEST(command_and_its_daemons_end_when_the_lock_is_lost)
@@ -853,7 +853,7 @@ static pid_t read_pid(int fd)
             break;
         }
     }
-    return (pid_t)strtol(text, NULL, 10);
+    return (pid_t)strtol(text, nullptr, 10);
 }
 
 TEST(daemon_ends_with_the_lease_though_pawlctl_is_stopped)
@@ -867,7 +867,7 @@ TEST(daemon_ends_with_the_lease_though_pawlctl_is_stopped)
     command = pidfd_open(read_pid(fd), 0);
     ck_assert_int_ge(command, 0);
     kill(pid, SIGSTOP);
-    ck_assert_int_eq(waitpid(pid, NULL, WUNTRACED), pid);
+    ck_assert_int_eq(waitpid(pid, nullptr, WUNTRACED), pid);
     test_clock_advance(3000);
     ck_assert_int_eq(
         poll(&(struct pollfd){.fd = command, .events = POLLIN}, 1, -1), 1);
@@ -929,7 +929,7 @@ static int run_job(char **argv)
 
 static pid_t start_job(char **argv, int *terminal)
 {
-    pid_t pid = forkpty(terminal, NULL, NULL, NULL);
+    pid_t pid = forkpty(terminal, nullptr, nullptr, nullptr);
 
     ck_assert_int_ge(pid, 0);
     if (pid == 0) {
@@ -943,7 +943,7 @@ static void await_text(int fd, const char *text)
 {
     char got[1000] = "";
 
-    for (size_t i = 0; strstr(got, text) == NULL; i++) {
+    for (size_t i = 0; strstr(got, text) == nullptr; i++) {
         ck_assert_uint_lt(i, sizeof(got) - 1);
         ck_assert_msg(read(fd, got + i, 1) == 1, "%s", got);
     }
@@ -954,7 +954,7 @@ TEST(ctrl_z_stops_command_and_pawlctl_and_both_continue)
     int terminal;
     pid_t pid = start_job(
         (char *[]){W("job"), W("lock"), W("n"), W("--"), W("sh"), W("-c"),
-                   W("echo ready; read code; exit $code"), NULL},
+                   W("echo ready; read code; exit $code"), nullptr},
         &terminal);
 
     await_text(terminal, "ready");
@@ -970,7 +970,7 @@ TEST(ctrl_c_ends_the_command_and_releases_the_lock)
     int terminal;
     pid_t pid = start_job(
         (char *[]){W("job"), W("lock"), W("n"), W("--"), W("sh"), W("-c"),
-                   W("echo ready; exec tail -f /dev/null"), NULL},
+                   W("echo ready; exec tail -f /dev/null"), nullptr},
         &terminal);
 
     await_text(terminal, "ready");
@@ -990,14 +990,14 @@ TEST(sighup_at_an_open_terminal_is_a_reload_that_spares_the_workers)
             W("tail -f /dev/null &"
               "trap 'echo reloaded; read line; kill $!; wait $!; exit $?' HUP;"
               "echo ready; wait"),
-            NULL},
+            nullptr},
         &terminal);
 
     await_text(terminal, "ready");
     ck_assert_int_eq(kill(tcgetpgrp(terminal), SIGHUP), 0);
     await_text(terminal, "reloaded");
     /* The virtual clock advances only after pawlctl has sent all signals. */
-    poll(NULL, 0, 1);
+    poll(nullptr, 0, 1);
     ck_assert_int_eq(write(terminal, "\n", 1), 1);
     ck_assert_int_eq(exit_code(pid), 128 + SIGTERM);
     close(terminal);
@@ -1016,7 +1016,7 @@ TEST(top_shows_the_members_until_q_is_pressed)
     pid_t pid;
 
     fake.lists_itself = true;
-    pid = start_job((char *[]){W("job"), W("top"), NULL}, &terminal);
+    pid = start_job((char *[]){W("job"), W("top"), nullptr}, &terminal);
     await_text(terminal, "n1      leader ");
     await_text(terminal, "locks: unknown");  /* the fake has no /metrics */
     await_text(terminal, "n1      leader "); /* updated */

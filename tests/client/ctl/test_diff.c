@@ -118,5 +118,5 @@ TEST(text_with_too_many_changes_is_shown_as_replaced)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -42,9 +42,9 @@ static void setup(void)
     fake_start(&two);
     snprintf(list, sizeof(list), "%s,%s", one.address, two.address);
     p = pawl_open(&o, error);
-    ck_assert_msg(p != NULL, "%s", error);
+    ck_assert_msg(p != nullptr, "%s", error);
     snprintf(directory, sizeof(directory), "%s/pawl-test-XXXXXX",
-             getenv("TMPDIR") != NULL ? getenv("TMPDIR") : "/tmp");
+             getenv("TMPDIR") != nullptr ? getenv("TMPDIR") : "/tmp");
     ck_assert_ptr_nonnull(mkdtemp(directory));
     snprintf(path, sizeof(path), "%s/backup", directory);
 }
@@ -62,7 +62,7 @@ static void teardown(void)
 static void set_hash(struct fake *f)
 {
     ck_assert_int_eq(EVP_Digest(FAKE_SNAPSHOT_DATA, strlen(FAKE_SNAPSHOT_DATA),
-                                f->snapshot_hash, NULL, EVP_sha256(), NULL),
+                                f->snapshot_hash, nullptr, EVP_sha256(), nullptr),
                      1);
 }
 
@@ -80,7 +80,7 @@ static void assert_file(const char *data, size_t size)
 TEST(complete_stream_is_saved)
 {
     set_hash(&one);
-    ck_assert_int_eq(ctl_download(p, path, NULL), PAWL_OK);
+    ck_assert_int_eq(ctl_download(p, path, nullptr), PAWL_OK);
     assert_file(FAKE_SNAPSHOT_DATA, strlen(FAKE_SNAPSHOT_DATA) + 32);
 }
 
@@ -91,7 +91,7 @@ TEST(incomplete_stream_keeps_the_old_file, .runs = 2)
     ck_assert_int_ge(fputs("old", f), 0);
     ck_assert_int_eq(fclose(f), 0);
     one.without_hash = _i == 0; /* else it is wrong */
-    ck_assert_int_eq(ctl_download(p, path, NULL), PAWL_INTERNAL);
+    ck_assert_int_eq(ctl_download(p, path, nullptr), PAWL_INTERNAL);
     ck_assert_uint_eq(fake_calls(&two, FAKE_SNAPSHOT), 0);
     assert_file("old", 3);
 }
@@ -100,7 +100,7 @@ TEST(backup_larger_than_the_free_space_is_rejected)
 {
     set_hash(&one);
     one.snapshot_surplus = UINT64_C(1) << 60;
-    ck_assert_int_eq(ctl_download(p, path, NULL), PAWL_LIMIT_EXCEEDED);
+    ck_assert_int_eq(ctl_download(p, path, nullptr), PAWL_LIMIT_EXCEEDED);
     ck_assert_ptr_nonnull(strstr(pawl_error(p), "not enough disk space"));
     ck_assert_int_ne(access(path, F_OK), 0);
 }
@@ -127,7 +127,7 @@ TEST(next_endpoint_is_used_after_a_failure)
     set_hash(&two);
     fake_respond_with(&one, FAKE_SNAPSHOT, FAKE_FAIL, GRPC_UNAVAILABLE,
                       "not enough disk space");
-    ck_assert_int_eq(ctl_download(p, path, NULL), PAWL_OK);
+    ck_assert_int_eq(ctl_download(p, path, nullptr), PAWL_OK);
     assert_file(FAKE_SNAPSHOT_DATA, strlen(FAKE_SNAPSHOT_DATA) + 32);
 }
 
@@ -139,7 +139,7 @@ TEST(backup_is_retried_while_no_member_is_ready)
     fake_respond_with(&two, FAKE_SNAPSHOT, FAKE_FAIL, GRPC_UNAVAILABLE,
                       "etcdserver: no leader");
     pawl_set_call_timeout(p, 100000);
-    ck_assert_int_eq(ctl_download(p, path, NULL), PAWL_OK);
+    ck_assert_int_eq(ctl_download(p, path, nullptr), PAWL_OK);
     assert_file(FAKE_SNAPSHOT_DATA, strlen(FAKE_SNAPSHOT_DATA) + 32);
 }
 
@@ -149,7 +149,7 @@ TEST(no_file_is_created_if_all_endpoints_fail)
                       "not enough disk space");
     fake_respond_with(&two, FAKE_SNAPSHOT, FAKE_FAIL, GRPC_UNAVAILABLE,
                       "no quorum");
-    ck_assert_int_eq(ctl_download(p, path, NULL), PAWL_UNAVAILABLE);
+    ck_assert_int_eq(ctl_download(p, path, nullptr), PAWL_UNAVAILABLE);
     ck_assert_ptr_nonnull(strstr(pawl_error(p), "no quorum"));
     ck_assert_int_ne(access(path, F_OK), 0);
 }
@@ -159,8 +159,8 @@ TEST(canceled_backup_leaves_no_file)
     struct ctl_download_options o = {.cancel_fd =
                                          &(int){eventfd(1, EFD_CLOEXEC)}};
 
-    fake_respond_with(&one, FAKE_SNAPSHOT, FAKE_NO_RESPONSE, GRPC_OK, NULL);
-    fake_respond_with(&two, FAKE_SNAPSHOT, FAKE_NO_RESPONSE, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_SNAPSHOT, FAKE_NO_RESPONSE, GRPC_OK, nullptr);
+    fake_respond_with(&two, FAKE_SNAPSHOT, FAKE_NO_RESPONSE, GRPC_OK, nullptr);
     ck_assert_int_eq(ctl_download(p, path, &o), PAWL_TIMEOUT);
     ck_assert_int_ne(access(path, F_OK), 0);
     close(*o.cancel_fd);
@@ -174,7 +174,7 @@ TEST(backup_with_a_wrong_hash_is_still_written_to_a_pipe)
 
     ck_assert_int_eq(mkfifo(path, 0600), 0);
     reader = open(path, O_RDONLY | O_NONBLOCK);
-    ck_assert_int_eq(ctl_download(p, path, NULL), PAWL_INTERNAL);
+    ck_assert_int_eq(ctl_download(p, path, nullptr), PAWL_INTERNAL);
     ck_assert_int_eq(read(reader, bytes, sizeof(bytes)),
                      (ssize_t)strlen(FAKE_SNAPSHOT_DATA) + 32);
     close(reader);
@@ -182,7 +182,7 @@ TEST(backup_with_a_wrong_hash_is_still_written_to_a_pipe)
 
 TEST(file_that_cannot_be_created_is_reported)
 {
-    ck_assert_int_eq(ctl_download(p, "/nowhere/backup", NULL), PAWL_INVALID);
+    ck_assert_int_eq(ctl_download(p, "/nowhere/backup", nullptr), PAWL_INVALID);
     ck_assert_ptr_nonnull(strstr(pawl_error(p), "/nowhere/backup"));
     ck_assert_uint_eq(fake_calls(&one, FAKE_SNAPSHOT), 0);
 }

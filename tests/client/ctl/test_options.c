@@ -106,12 +106,12 @@ static int split(const char *line, char *copy, char **argv)
     int argc = 0;
 
     snprintf(copy, LINE, "%s", line);
-    for (char *word = strtok_r(copy, " ", &save); word != NULL;
-         word = strtok_r(NULL, " ", &save)) {
+    for (char *word = strtok_r(copy, " ", &save); word != nullptr;
+         word = strtok_r(nullptr, " ", &save)) {
         ck_assert_int_lt(argc, WORDS - 1);
         argv[argc++] = word;
     }
-    argv[argc] = NULL;
+    argv[argc] = nullptr;
     return argc;
 }
 
@@ -306,7 +306,7 @@ TEST(usage_error_is_printed_and_has_exit_code_2, .runs = ARRAY_LENGTH(mistakes))
     code = ctl_main(&ctl, argc, argv);
     fclose(ctl.err);
     ck_assert_msg(code == CTL_USAGE, "'%s' gives %d", mistakes[_i].line, code);
-    ck_assert_msg(strstr(said, mistakes[_i].says) != NULL, "'%s' says: %s",
+    ck_assert_msg(strstr(said, mistakes[_i].says) != nullptr, "'%s' says: %s",
                   mistakes[_i].line, said);
     ck_assert_msg(strncmp(said, "pawlctl: ", 9) == 0, "%s", said);
     free(said);
@@ -359,7 +359,7 @@ TEST(help_is_printed, .runs = ARRAY_LENGTH(helps))
     char *said = help_of(helps[_i].line, &code);
 
     ck_assert_int_eq(code, CTL_OK);
-    ck_assert_msg(strstr(said, helps[_i].says) != NULL, "'%s' says: %s",
+    ck_assert_msg(strstr(said, helps[_i].says) != nullptr, "'%s' says: %s",
                   helps[_i].line, said);
     free(said);
 }
@@ -377,5 +377,5 @@ TEST(help_fits_in_eighty_columns, .runs = ARRAY_LENGTH(helps))
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

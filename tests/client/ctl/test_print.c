@@ -140,7 +140,7 @@ TEST(table_has_all_bytes_of_a_value_and_utf8_as_it_is,
 
     ctl_print(out, &table, ctl_get_result, &r);
     fflush(out);
-    ck_assert_msg(strstr(text, values[_i].printed) != NULL, "%s", text);
+    ck_assert_msg(strstr(text, values[_i].printed) != nullptr, "%s", text);
 }
 
 TEST(put_and_del_print_the_previous_pairs)
@@ -154,7 +154,7 @@ TEST(put_and_del_print_the_previous_pairs)
     ck_assert_printed("{\"header\":{" HEADER "},\"prev_kv\":{\"key\":\"Zm9v\","
                       "\"create_revision\":2,\"mod_revision\":4,\"version\":3,"
                       "\"value\":\"YmFy\"}}\n");
-    put.prev_kv = NULL;
+    put.prev_kv = nullptr;
     ctl_print(out, &simple, ctl_put_result, &put);
     ck_assert_printed("OK\n");
     ctl_print(out, &simple, ctl_delete_result, &del);
@@ -260,7 +260,7 @@ TEST(members_and_endpoints_are_printed_as_etcdctl_does)
     Etcdserverpb__MemberListResponse list = {
         MESSAGE(member_list_response), &header_message, 1,
         (Etcdserverpb__Member *[]){&member}};
-    struct ctl_members members = {&list, NULL};
+    struct ctl_members members = {&list, nullptr};
     Etcdserverpb__StatusResponse status = {
         MESSAGE(status_response),
         .header = &header_message,

@@ -29,7 +29,7 @@ static void open_handle(void)
                              .call_timeout_ms = (uint32_t)WAIT_TIMEOUT_MS,
                              .endpoints_in_order = true};
 
-    p = pawl_open(&o, NULL);
+    p = pawl_open(&o, nullptr);
     ck_assert_ptr_nonnull(p);
     free(list);
 }
@@ -94,7 +94,7 @@ TEST(stream_has_each_key_once_or_fails)
 
     for (uint8_t key = 1; key <= KEYS; key++) {
         assert_ok(pawl_put(p, pawl_bytes_of(&key, 1),
-                           pawl_bytes_of(value, sizeof(value)), NULL, NULL));
+                           pawl_bytes_of(value, sizeof(value)), nullptr, nullptr));
     }
     assert_ok(read_stream(&all));
     ck_assert_uint_gt(all.n_pieces, 1);
@@ -114,10 +114,10 @@ TEST(put_with_a_ttl_attaches_the_key_to_a_new_lease)
     struct pawl_put_result *r;
     struct pawl_lease_info *lease;
 
-    assert_ok(pawl_put_with_ttl(p, k, k, 600, NULL, NULL));
-    ck_assert_int_eq(pawl_put_with_ttl(p, k, k, 0, NULL, NULL), PAWL_INVALID);
+    assert_ok(pawl_put_with_ttl(p, k, k, 600, nullptr, nullptr));
+    ck_assert_int_eq(pawl_put_with_ttl(p, k, k, 0, nullptr, nullptr), PAWL_INVALID);
     for (size_t i = 0; i < 2; i++) {
-        ck_assert_int_eq(pawl_put_with_ttl(p, k, k, 1, &invalid[i], NULL),
+        ck_assert_int_eq(pawl_put_with_ttl(p, k, k, 1, &invalid[i], nullptr),
                          PAWL_INVALID);
         ck_assert_ptr_nonnull(strstr(pawl_error(p), "ttl_s"));
     }
@@ -139,11 +139,11 @@ TEST(nested_transaction_has_its_own_comparisons_and_result)
 
     pawl_txn_if(nested, PAWL_KEY_VERSION, pawl_text("a"), PAWL_EQUAL, 1);
     pawl_txn_else(nested);
-    pawl_txn_get(nested, pawl_text("a"), NULL);
-    pawl_txn_put(t, pawl_text("a"), pawl_text("new"), NULL);
+    pawl_txn_get(nested, pawl_text("a"), nullptr);
+    pawl_txn_put(t, pawl_text("a"), pawl_text("new"), nullptr);
     pawl_txn_nest(t, nested);
     pawl_txn_free(nested);
-    assert_ok(pawl_txn_commit(p, t, NULL, &r));
+    assert_ok(pawl_txn_commit(p, t, nullptr, &r));
     ck_assert(r->succeeded && r->n_responses == 2);
     inner = r->responses[1].nested;
     ck_assert_ptr_nonnull(inner);
@@ -158,7 +158,7 @@ TEST(requested_progress_has_the_revision_of_the_store)
 {
     struct pawl_watch *w;
 
-    assert_ok(pawl_watch_start(p, pawl_text("idle"), NULL, &w));
+    assert_ok(pawl_watch_start(p, pawl_text("idle"), nullptr, &w));
     for (int64_t revision = 1; revision <= 5; revision++) {
         struct pawl_watch_result *r;
 
@@ -167,7 +167,7 @@ TEST(requested_progress_has_the_revision_of_the_store)
         ck_assert_uint_eq(r->n_events, 0);
         ck_assert_int_eq(r->header.revision, revision);
         pawl_free(r);
-        assert_ok(pawl_put(p, pawl_text("other"), pawl_text(""), NULL, NULL));
+        assert_ok(pawl_put(p, pawl_text("other"), pawl_text(""), nullptr, nullptr));
     }
     pawl_watch_stop(w);
 }
@@ -182,7 +182,7 @@ static struct pawl_watch_result *next_of(struct pawl_watch *w)
 
 static void put(const char *key, const char *value)
 {
-    assert_ok(pawl_put(p, pawl_text(key), pawl_text(value), NULL, NULL));
+    assert_ok(pawl_put(p, pawl_text(key), pawl_text(value), nullptr, nullptr));
 }
 
 /* The server drops the request, as it does for a watch that is behind. */
@@ -194,7 +194,7 @@ TEST(progress_that_is_requested_too_early_is_reported_later)
 
     assert_ok(pawl_watch_start(p, pawl_text("idle"), &o, &w));
     pawl_watch_request_progress(w);
-    ck_assert_int_eq(pawl_watch_next(w, 100, NULL), PAWL_TIMEOUT);
+    ck_assert_int_eq(pawl_watch_next(w, 100, nullptr), PAWL_TIMEOUT);
     put("other", "2");
     put("other", "3");
     r = next_of(w);
@@ -234,9 +234,9 @@ TEST(watch_with_current_keys_reads_them_first_and_after_a_compaction)
     put("k2", "c");
     assert_ok(pawl_watch_start(p, pawl_text("k"), &o, &some));
     expect(some, "all: k1=b k2=c");
-    assert_ok(pawl_delete(p, pawl_text("k1"), NULL, NULL));
+    assert_ok(pawl_delete(p, pawl_text("k1"), nullptr, nullptr));
     expect(some, "changes: k1=");
-    assert_ok(pawl_compact(p, 5, false, NULL));
+    assert_ok(pawl_compact(p, 5, false, nullptr));
     o.revision = 2;
     assert_ok(pawl_watch_start(p, pawl_text("k"), &o, &late));
     expect(late, "all: k2=c");
@@ -288,7 +288,7 @@ TEST(proclaim_changes_the_value_only_while_the_candidate_leads)
     assert_ok(pawl_election_leader(p, pawl_text("e"), &leader));
     ck_assert_str_eq(leader->kv.value.data, "new");
     ck_assert_int_eq(leader->kv.create_revision, h->lock->token);
-    assert_ok(pawl_lease_revoke(p, leader->kv.lease, NULL));
+    assert_ok(pawl_lease_revoke(p, leader->kv.lease, nullptr));
     ck_assert_int_eq(pawl_election_proclaim(p, h->lock, pawl_text("late")),
                      PAWL_FENCED);
     pawl_free(leader);
@@ -331,7 +331,7 @@ TEST(release_of_a_hold_leaves_neither_key_nor_lease)
     int64_t lease = h->lock->lease;
 
     assert_ok(pawl_put(p, pawl_text("k"), pawl_text(""),
-                       &(struct pawl_put_options){.fence = &h->fence}, NULL));
+                       &(struct pawl_put_options){.fence = &h->fence}, nullptr));
     assert_ok(pawl_hold_release(p, h));
     ck_assert_int_eq(ttl_of(lease), -1);
     o.try_only = true; /* the delay is for failures only */
@@ -372,14 +372,14 @@ TEST(J1_break_ends_one_grant_however_often_it_is_retried)
     struct pawl_put_options same_lease = {.lease = h->lock->lease};
     struct pawl_release_result *r;
 
-    assert_ok(pawl_lock_break(p, h->fence.key, h->fence.token, "a\nb", NULL));
+    assert_ok(pawl_lock_break(p, h->fence.key, h->fence.token, "a\nb", nullptr));
     ck_assert_int_eq(pawl_put(p, pawl_text("k"), pawl_text(""),
                               &(struct pawl_put_options){.fence = &h->fence},
-                              NULL),
+                              nullptr),
                      PAWL_FENCED);
     await_loss_of(h);
     /* The lease is still there, so the same key can hold the lock again. */
-    assert_ok(pawl_put(p, h->fence.key, pawl_text(""), &same_lease, NULL));
+    assert_ok(pawl_put(p, h->fence.key, pawl_text(""), &same_lease, nullptr));
     assert_ok(pawl_lock_break(p, h->fence.key, h->fence.token, "again", &r));
     ck_assert(!r->released);
     pawl_free(r);
@@ -472,7 +472,7 @@ TEST(lists_have_each_lock_once_up_to_their_limit)
     struct pawl_lock_list_result *r;
     char key[32];
 
-    assert_ok(pawl_lease_grant(p, 3600, o.lease, NULL));
+    assert_ok(pawl_lease_grant(p, 3600, o.lease, nullptr));
     for (int i = 0; i < LOCKS; i += 100) {
         struct pawl_txn *t = pawl_txn_new();
 
@@ -480,7 +480,7 @@ TEST(lists_have_each_lock_once_up_to_their_limit)
             snprintf(key, sizeof(key), "l%04d/1", k);
             pawl_txn_put(t, pawl_text(key), pawl_text(""), &o);
         }
-        assert_ok(pawl_txn_commit(p, t, NULL, NULL));
+        assert_ok(pawl_txn_commit(p, t, nullptr, nullptr));
         pawl_txn_free(t);
     }
     assert_ok(pawl_lock_list(p, pawl_text(""), LOCKS, &r));

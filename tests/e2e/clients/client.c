@@ -48,7 +48,7 @@ static struct client *new_client(const char *address, struct tls *tls)
 
 struct client *client_new(const char *address)
 {
-    return new_client(address, NULL);
+    return new_client(address, nullptr);
 }
 
 struct client *client_new_outsider(const char *address)
@@ -59,20 +59,20 @@ struct client *client_new_outsider(const char *address)
     struct tls_config config = {.check = TLS_CHECK_KEY};
     struct cert cert;
     struct tls *tls;
-    char *error = NULL;
+    char *error = nullptr;
 
-    ASSERT(cert_create(&request, NULL, &cert, &error));
+    ASSERT(cert_create(&request, nullptr, &cert, &error));
     config.cert = cert.certificate;
     config.key = cert.key;
     tls = tls_context_new(&config, &error);
-    ASSERT(tls != NULL);
+    ASSERT(tls != nullptr);
     cert_release(&cert);
     return new_client(address, tls);
 }
 
 void client_free(struct client *c)
 {
-    if (c == NULL) {
+    if (c == nullptr) {
         return;
     }
     rpc_channel_free(c->channel);
@@ -90,10 +90,10 @@ void client_set_timeout(struct client *c, uint64_t timeout_ms)
 
 void answer_release(struct answer *a)
 {
-    if (a->any != NULL) {
-        protobuf_c_message_free_unpacked(a->any, NULL);
+    if (a->any != nullptr) {
+        protobuf_c_message_free_unpacked(a->any, nullptr);
     }
-    a->any = NULL;
+    a->any = nullptr;
 }
 
 /* ---- any call ------------------------------------------------------------ */
@@ -103,16 +103,16 @@ static ProtobufCMessage *merge_messages(const ProtobufCMessage *first,
                                         const ProtobufCMessage *m)
 {
     size_t first_size =
-        first != NULL ? protobuf_c_message_get_packed_size(first) : 0;
+        first != nullptr ? protobuf_c_message_get_packed_size(first) : 0;
     size_t size = first_size + protobuf_c_message_get_packed_size(m);
     uint8_t *bytes = mem_alloc(size + 1, 1);
     ProtobufCMessage *merged;
 
-    if (first != NULL) {
+    if (first != nullptr) {
         protobuf_c_message_pack(first, bytes);
     }
     protobuf_c_message_pack(m, bytes + first_size);
-    merged = protobuf_c_message_unpack(m->descriptor, NULL, size, bytes);
+    merged = protobuf_c_message_unpack(m->descriptor, nullptr, size, bytes);
     free(bytes);
     return merged;
 }
@@ -122,7 +122,7 @@ static void on_message(struct rpc_call *c, const ProtobufCMessage *m)
     struct call *call = rpc_call_context(c);
     ProtobufCMessage *merged;
 
-    if (call->receive != NULL) {
+    if (call->receive != nullptr) {
         call->receive(call->context, m);
         return;
     }
@@ -137,13 +137,13 @@ static void on_close(struct rpc_call *c, enum grpc_code code, const char *text,
     struct call *call = rpc_call_context(c);
     struct answer *a = &call->answer;
 
-    call->rpc = NULL;
+    call->rpc = nullptr;
     a->code = code;
     a->maybe_processed = maybe_processed;
-    snprintf(a->text, sizeof(a->text), "%s", text != NULL ? text : "");
+    snprintf(a->text, sizeof(a->text), "%s", text != nullptr ? text : "");
     if (code != GRPC_OK) {
         answer_release(a);
-    } else if (a->any == NULL && call->receive == NULL) {
+    } else if (a->any == nullptr && call->receive == nullptr) {
         a->code = GRPC_INTERNAL;
         snprintf(a->text, sizeof(a->text), "OK without a message");
     }
@@ -172,12 +172,12 @@ void stream_open(struct call *call, struct client *c, const char *path,
 {
     *call = (struct call){.client = c, .receive = receive, .context = context};
     call->rpc =
-        rpc_call_start(c->channel, path, response, NULL, 0, 0, &events, call);
+        rpc_call_start(c->channel, path, response, nullptr, 0, 0, &events, call);
 }
 
 void stream_send(struct call *call, const ProtobufCMessage *m)
 {
-    if (call->rpc != NULL) {
+    if (call->rpc != nullptr) {
         rpc_call_send(call->rpc, m);
         rpc_loop_flush(call->client->loop);
     }
@@ -209,17 +209,17 @@ bool call_wait(struct call *call, uint64_t timeout_ms)
 
     set_alarm(c, timeout_ms);
     rpc_loop_flush(c->loop); /* a flush may end the call too */
-    while (call->rpc != NULL && !c->alarmed) {
+    while (call->rpc != nullptr && !c->alarmed) {
         event_base_loop(c->base, EVLOOP_ONCE);
         rpc_loop_flush(c->loop);
     }
     event_del(c->alarm);
-    return call->rpc == NULL;
+    return call->rpc == nullptr;
 }
 
 void call_cancel(struct call *call)
 {
-    if (call->rpc != NULL) {
+    if (call->rpc != nullptr) {
         rpc_call_cancel(call->rpc);
         rpc_loop_flush(call->client->loop);
     }
@@ -245,9 +245,9 @@ struct answer client_call(struct client *c, const char *path,
     struct call call;
 
     for (;;) {
-        call_start(&call, c, path, request, response, NULL, 0);
+        call_start(&call, c, path, request, response, nullptr, 0);
         if (finish(&call).code != GRPC_UNAVAILABLE ||
-            strstr(call.answer.text, "this member is starting") == NULL ||
+            strstr(call.answer.text, "this member is starting") == nullptr ||
             clock_ms() >= deadline_ms) {
             return call.answer;
         }
@@ -266,7 +266,7 @@ static struct answer call_fenced(struct client *c, const char *path,
     struct call call;
     char token[24];
 
-    if (f == NULL) {
+    if (f == nullptr) {
         return client_call(c, path, request, response);
     }
     snprintf(token, sizeof(token), "%" PRId64, f->token);
@@ -390,7 +390,7 @@ void call_acquire(struct call *call, struct client *c,
     }
     rq.try_only = lock->try_only;
     call_start(call, c, "/pawl.v1.Lock/Acquire", &rq.base,
-               &pawl__v1__acquire_response__descriptor, NULL, 0);
+               &pawl__v1__acquire_response__descriptor, nullptr, 0);
 }
 
 struct answer client_acquire(struct client *c, const struct lock_request *lock)

@@ -220,7 +220,7 @@ static void *run_locker(void *context)
         lock_once(l);
     }
     links_close(&l->links);
-    return NULL;
+    return nullptr;
 }
 
 /* ---- start and stop ------------------------------------------------------ */
@@ -237,7 +237,7 @@ struct lock_clients *lock_clients_start(struct run *r, size_t n)
 
         *l = (struct locker){
             .all = all, .id = i, .random = random_stream(300 + i)};
-        pthread_create(&l->thread, NULL, run_locker, l);
+        pthread_create(&l->thread, nullptr, run_locker, l);
     }
     return all;
 }
@@ -245,7 +245,7 @@ struct lock_clients *lock_clients_start(struct run *r, size_t n)
 void lock_clients_join(struct lock_clients *all)
 {
     for (size_t i = 0; i < all->n; i++) {
-        pthread_join(all->lock_clients[i].thread, NULL);
+        pthread_join(all->lock_clients[i].thread, nullptr);
     }
 }
 
@@ -306,7 +306,7 @@ static int64_t number_in(ProtobufCBinaryData b)
     char text[32];
 
     snprintf(text, sizeof(text), "%.*s", (int)b.len, (const char *)b.data);
-    return strtoll(text, NULL, 10);
+    return strtoll(text, nullptr, 10);
 }
 
 /* Read the fenced key's history backwards: its tokens must never rise. */

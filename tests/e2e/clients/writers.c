@@ -115,7 +115,7 @@ static void write_once(struct writer *w)
     name_key(key, sizeof(key), w->id, w->n, x);
     snprintf(value, sizeof(value), "%zu.%zu", w->id, w->n);
     w->n++;
-    a = client_put(links_current(&w->links), key, value, 0, NULL);
+    a = client_put(links_current(&w->links), key, value, 0, nullptr);
     x->outcome = (uint8_t)outcome_of(&a);
     if (a.code == GRPC_OK) {
         x->revision = a.put->header->revision;
@@ -138,7 +138,7 @@ static void *run_writer(void *context)
         write_once(w);
     }
     links_close(&w->links);
-    return NULL;
+    return nullptr;
 }
 
 /* ---- reading ------------------------------------------------------------- */
@@ -215,7 +215,7 @@ static void *run_reader(void *context)
         read_serializable(r);
     }
     links_close(&r->links);
-    return NULL;
+    return nullptr;
 }
 
 /* ---- start and stop ------------------------------------------------------ */
@@ -244,10 +244,10 @@ void writers_start(struct writers *w)
 {
     atomic_store(&w->run->stop, false);
     for (size_t i = 0; i < w->n_writers; i++) {
-        pthread_create(&w->writers[i].thread, NULL, run_writer, &w->writers[i]);
+        pthread_create(&w->writers[i].thread, nullptr, run_writer, &w->writers[i]);
     }
     for (size_t i = 0; i < w->n_readers; i++) {
-        pthread_create(&w->readers[i].thread, NULL, run_reader, &w->readers[i]);
+        pthread_create(&w->readers[i].thread, nullptr, run_reader, &w->readers[i]);
     }
 }
 
@@ -255,10 +255,10 @@ void writers_stop(struct writers *w)
 {
     atomic_store(&w->run->stop, true);
     for (size_t i = 0; i < w->n_writers; i++) {
-        pthread_join(w->writers[i].thread, NULL);
+        pthread_join(w->writers[i].thread, nullptr);
     }
     for (size_t i = 0; i < w->n_readers; i++) {
-        pthread_join(w->readers[i].thread, NULL);
+        pthread_join(w->readers[i].thread, nullptr);
     }
 }
 
@@ -459,7 +459,7 @@ static void *run_recorder(void *context)
     struct recorder *h = context;
 
     verify_history(h->all, h->key);
-    return NULL;
+    return nullptr;
 }
 
 static void verify_histories(struct writers *w)
@@ -474,10 +474,10 @@ static void verify_histories(struct writers *w)
         } else {
             snprintf(h[i].key, sizeof(h[i].key), "c/%03zu", i - SHARED_KEYS);
         }
-        pthread_create(&h[i].thread, NULL, run_recorder, &h[i]);
+        pthread_create(&h[i].thread, nullptr, run_recorder, &h[i]);
     }
     for (size_t i = 0; i < n; i++) {
-        pthread_join(h[i].thread, NULL);
+        pthread_join(h[i].thread, nullptr);
     }
     free(h);
 }

@@ -46,14 +46,14 @@ static void *write_keys(void *arg)
         struct answer a;
 
         key_of(key, sizeof(key), w->number, atomic_load(&w->acknowledged) + 1);
-        a = client_put(client, key, "x", 0, NULL);
+        a = client_put(client, key, "x", 0, nullptr);
         if (a.code == GRPC_OK) {
             atomic_fetch_add(&w->acknowledged, 1);
         }
         answer_release(&a);
     }
     client_free(client);
-    return NULL;
+    return nullptr;
 }
 
 static void start_writers(struct cluster *c, struct writer *writers)
@@ -61,7 +61,7 @@ static void start_writers(struct cluster *c, struct writer *writers)
     for (size_t i = 0; i < WRITERS; i++) {
         writers[i] = (struct writer){.cluster = c, .number = i};
         ck_assert_int_eq(
-            pthread_create(&writers[i].thread, NULL, write_keys, &writers[i]),
+            pthread_create(&writers[i].thread, nullptr, write_keys, &writers[i]),
             0);
     }
     for (size_t i = 0; i < WRITERS; i++) {
@@ -75,7 +75,7 @@ static void stop_writers(struct writer *writers)
 {
     for (size_t i = 0; i < WRITERS; i++) {
         atomic_store(&writers[i].stop, true);
-        ck_assert_int_eq(pthread_join(writers[i].thread, NULL), 0);
+        ck_assert_int_eq(pthread_join(writers[i].thread, nullptr), 0);
     }
 }
 
@@ -87,7 +87,7 @@ static int save(struct cluster *c, size_t i, const char *file, char *output,
                                pawld_path());
     const char *argv[] = {program,    "--endpoints", cluster_address(c, i),
                           "snapshot", "save",        file,
-                          NULL};
+                          nullptr};
     int status = run_program(argv, WAIT_TIMEOUT_MS, output, size);
 
     free(program);
@@ -125,7 +125,7 @@ TEST(backup_has_all_writes_acknowledged_before_it_began, .runs = MEMBERS)
     stop_writers(writers);
     ck_assert_msg(status == 0, "%s", output);
     ck_assert_ptr_nonnull(strstr(output, " keys, "));
-    member_restore(c, MEMBERS, file, NULL);
+    member_restore(c, MEMBERS, file, nullptr);
     member_join(c, MEMBERS, 0);
     members_wait(c, MEMBERS, 1);
     client = client_new(cluster_address(c, MEMBERS));
@@ -165,7 +165,7 @@ TEST(corrupt_backup_is_rejected_and_one_without_its_hash_is_accepted)
     ck_assert_int_eq(stat(file, &st), 0);
     ck_assert_int_eq(st.st_size % 512, 32);
     ck_assert_int_eq(truncate(file, st.st_size - 32), 0);
-    member_restore(c, MEMBERS, file, NULL);
+    member_restore(c, MEMBERS, file, nullptr);
     free(file);
     cluster_free(c);
 }
@@ -178,13 +178,13 @@ TEST(backup_on_standard_output_can_be_restored)
         "%.*spawlctl --endpoints %s snapshot save - | cat >\"$0\"",
         (int)(strlen(pawld_path()) - 5), pawld_path(), cluster_address(c, 0));
     const char *argv[] = {"/bin/bash", "-o", "pipefail", "-c",
-                          line,        file, NULL};
+                          line,        file, nullptr};
     struct stat st;
 
-    ck_assert_int_eq(run_program(argv, WAIT_TIMEOUT_MS, NULL, 0), 0);
+    ck_assert_int_eq(run_program(argv, WAIT_TIMEOUT_MS, nullptr, 0), 0);
     ck_assert_int_eq(stat(file, &st), 0);
     ck_assert_int_eq(st.st_size % 512, 32); /* pages and the hash, no text */
-    member_restore(c, MEMBERS, file, NULL);
+    member_restore(c, MEMBERS, file, nullptr);
     free(line);
     free(file);
     cluster_free(c);
@@ -192,5 +192,5 @@ TEST(backup_on_standard_output_can_be_restored)
 
 int main(void)
 {
-    return program_run(NULL, NULL);
+    return program_run(nullptr, nullptr);
 }

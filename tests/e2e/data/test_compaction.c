@@ -36,7 +36,7 @@ static int64_t write_rounds(struct client *c, int rounds)
         struct answer a;
 
         snprintf(key, sizeof(key), "k/%02d", i % KEYS);
-        a = client_put(c, key, "value", 0, NULL);
+        a = client_put(c, key, "value", 0, nullptr);
         ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
         revision = a.put->header->revision;
         answer_release(&a);
@@ -135,7 +135,7 @@ TEST(CMP7_member_killed_in_a_compaction_finishes_it)
 TEST(CMP5_member_that_gets_a_snapshot_has_the_same_history)
 {
     static const char *const flags[] = {"--snapshot-catchup-entries", "10",
-                                        NULL};
+                                        nullptr};
     struct client *c;
     int64_t revision;
 
@@ -179,7 +179,7 @@ TEST(state_file_shrinks_after_a_compaction_without_defragment)
     memset(value, 'v', sizeof(value) - 1);
     for (size_t i = 0; i < 3; i++) {
         while (state_bytes(i) < 12000000) {
-            struct answer a = client_put(c, "large", value, 0, NULL);
+            struct answer a = client_put(c, "large", value, 0, nullptr);
 
             revision = a.code == GRPC_OK ? a.put->header->revision : revision;
             answer_release(&a);

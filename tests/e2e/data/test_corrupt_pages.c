@@ -41,7 +41,7 @@ static enum grpc_code put_key(struct cluster *c, size_t i, unsigned n)
     struct answer a;
 
     key_value(n, key, value);
-    a = client_put(client, key, value, 0, NULL);
+    a = client_put(client, key, value, 0, nullptr);
     code = a.code;
     answer_release(&a);
     client_free(client);
@@ -99,10 +99,10 @@ static const struct page_corruption free_lists[] = {
 
 static int64_t number(sqlite3 *db, const char *sql)
 {
-    sqlite3_stmt *q = NULL;
+    sqlite3_stmt *q = nullptr;
     int64_t n;
 
-    ck_assert_msg(sqlite3_prepare_v2(db, sql, -1, &q, NULL) == SQLITE_OK, "%s",
+    ck_assert_msg(sqlite3_prepare_v2(db, sql, -1, &q, nullptr) == SQLITE_OK, "%s",
                   sqlite3_errmsg(db));
     ck_assert_int_eq(sqlite3_step(q), SQLITE_ROW);
     n = sqlite3_column_int64(q, 0);
@@ -240,7 +240,7 @@ TEST(F2_single_node_keeps_a_state_that_has_no_valid_copy)
     static const struct page_corruption w = {
         "state.db", "revisions", FIRST_LEAF, "rebuilding it in a new file"};
     static const char *const flags[] = {"--snapshot-catchup-entries", "10",
-                                        "--log-level", "debug", NULL};
+                                        "--log-level", "debug", nullptr};
     struct cluster *c = cluster_new(&(struct cluster_config){
         .n = 2, .heartbeat_ms = "30", .election_ms = "250"});
 
@@ -277,16 +277,16 @@ TEST(F2_single_node_that_cannot_be_repaired_stays_down)
     struct cluster *c = up(1);
     char *log_file = mem_printf("%s/raft.db", cluster_member_dir(c, 0));
     char *out = mem_printf("%s/salvaged", cluster_dir(c)), tool[4096];
-    const char *argv[] = {tool, "--output", out, cluster_data_dir(c, 0), NULL};
+    const char *argv[] = {tool, "--output", out, cluster_data_dir(c, 0), nullptr};
     sqlite3 *db;
 
     put_keys(c, 0, N_KEYS);
     cluster_stop(c, 0);
     ck_assert_int_eq(sqlite3_open(log_file, &db), SQLITE_OK);
     /* Keep the WAL, as pawld does: without it the end of the log is unknown. */
-    sqlite3_db_config(db, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, NULL);
+    sqlite3_db_config(db, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, nullptr);
     ck_assert_int_eq(sqlite3_exec(db, "DELETE FROM entry WHERE \"index\" = 1",
-                                  NULL, NULL, NULL),
+                                  nullptr, nullptr, nullptr),
                      SQLITE_OK);
     ck_assert_int_eq(sqlite3_close(db), SQLITE_OK);
     for (int k = 0; k < 2; k++) {
@@ -297,7 +297,7 @@ TEST(F2_single_node_that_cannot_be_repaired_stays_down)
     }
     /* The remedy in the message works. */
     built_path(tool, sizeof(tool), "pawl-salvage");
-    ck_assert_int_eq(run_program(argv, WAIT_TIMEOUT_MS, NULL, 0), 0);
+    ck_assert_int_eq(run_program(argv, WAIT_TIMEOUT_MS, nullptr, 0), 0);
     free(log_file);
     free(out);
     cluster_free(c);
@@ -305,5 +305,5 @@ TEST(F2_single_node_that_cannot_be_repaired_stays_down)
 
 int main(void)
 {
-    return program_run(NULL, NULL);
+    return program_run(nullptr, nullptr);
 }

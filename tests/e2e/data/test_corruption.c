@@ -47,7 +47,7 @@ static void put_keys(struct cluster *c, unsigned first, unsigned n)
 
     for (unsigned i = first; i < first + n; i++) {
         key_value(i, key, value);
-        step_succeeds(client_put(client, key, value, 0, NULL));
+        step_succeeds(client_put(client, key, value, 0, nullptr));
     }
     client_free(client);
 }
@@ -103,15 +103,15 @@ static char *file_of(struct cluster *c, size_t i, const char *name)
  */
 static void sql(struct cluster *c, size_t i, const char *name, const char *text)
 {
-    char *path = file_of(c, i, name), *message = NULL;
+    char *path = file_of(c, i, name), *message = nullptr;
     sqlite3 *db;
 
-    if (strstr(text, " entry ") != NULL) {
+    if (strstr(text, " entry ") != nullptr) {
         logfile_unfold(path);
     }
     ck_assert_int_eq(sqlite3_open(path, &db), SQLITE_OK);
-    sqlite3_exec(db, text, NULL, NULL, &message);
-    ck_assert_msg(message == NULL, "%s: %s", text, message);
+    sqlite3_exec(db, text, nullptr, nullptr, &message);
+    ck_assert_msg(message == nullptr, "%s: %s", text, message);
     ck_assert_int_eq(sqlite3_close(db), SQLITE_OK);
     free(path);
 }
@@ -152,8 +152,8 @@ static bool contains(struct cluster *c, size_t i, const char *name,
                      const char *text)
 {
     char *path = file_of(c, i, name);
-    const char *argv[] = {"/bin/grep", "-qF", text, path, NULL};
-    bool found = run_program(argv, WAIT_TIMEOUT_MS, NULL, 0) == 0;
+    const char *argv[] = {"/bin/grep", "-qF", text, path, nullptr};
+    bool found = run_program(argv, WAIT_TIMEOUT_MS, nullptr, 0) == 0;
 
     free(path);
     return found;
@@ -167,9 +167,9 @@ static void flip_log(struct cluster *c, size_t i, const char *text)
 
 static void copy_file(const char *from, const char *to)
 {
-    const char *argv[] = {"/bin/cp", "-f", from, to, NULL};
+    const char *argv[] = {"/bin/cp", "-f", from, to, nullptr};
 
-    ck_assert_int_eq(run_program(argv, WAIT_TIMEOUT_MS, NULL, 0), 0);
+    ck_assert_int_eq(run_program(argv, WAIT_TIMEOUT_MS, nullptr, 0), 0);
 }
 
 /* Copy raft.db and its WAL, to save them or to bring them back. */
@@ -536,7 +536,7 @@ TEST(F2_corrupt_old_value_is_repaired_after_it_is_found, .runs = 2)
     /* The scrub needs seconds for these, so that the read comes first. */
     put_keys(c, 0, _i == 0 ? 2000 : 0);
     for (int i = 0; i < 2; i++) {
-        a = client_put(client, "key", i == 0 ? old : "new", 0, NULL);
+        a = client_put(client, "key", i == 0 ? old : "new", 0, nullptr);
         ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
         revision = a.put->header->revision - 1;
         answer_release(&a);
@@ -573,9 +573,9 @@ static void stop_and_start_cut(struct cluster *c, size_t i, const char *text,
                                const char *name)
 {
     static const char *const flags[] = {"--snapshot-catchup-entries", "20",
-                                        NULL};
+                                        nullptr};
 
-    if (text != NULL) {
+    if (text != nullptr) {
         cluster_stop(c, i);
         sql(c, i, name, text);
     }
@@ -601,7 +601,7 @@ TEST(F2_corrupt_entries_that_peers_compacted_come_in_a_snapshot,
         .n = 3, .heartbeat_ms = "30", .election_ms = "250"});
 
     for (size_t i = 0; i < 3; i++) {
-        stop_and_start_cut(c, i, NULL, NULL);
+        stop_and_start_cut(c, i, nullptr, nullptr);
     }
     put_keys(c, 0, 1000);
     cluster_settle(c);
@@ -621,7 +621,7 @@ TEST(F2_corrupt_entries_that_peers_compacted_come_in_a_snapshot,
 TEST(C11_removed_member_that_has_lost_its_state_stops)
 {
     static const char *const flags[] = {"--snapshot-catchup-entries", "20",
-                                        "--log-level", "debug", NULL};
+                                        "--log-level", "debug", nullptr};
     struct cluster *c = cluster_up(&(struct cluster_config){
         .n = 3, .heartbeat_ms = "30", .election_ms = "250", .flags = flags});
     uint64_t id = member_id(c, 2);
@@ -655,7 +655,7 @@ TEST(F3_states_of_a_quorum_are_rebuilt_from_the_last_valid_one)
         .n = 3, .heartbeat_ms = "30", .election_ms = "250"});
 
     for (size_t i = 0; i < 3; i++) {
-        stop_and_start_cut(c, i, NULL, NULL);
+        stop_and_start_cut(c, i, nullptr, nullptr);
     }
     put_keys(c, 0, 1000);
     cluster_settle(c);
@@ -664,7 +664,7 @@ TEST(F3_states_of_a_quorum_are_rebuilt_from_the_last_valid_one)
         if (i > 0) {
             sql(c, i, "state.db", "DELETE FROM state");
         }
-        stop_and_start_cut(c, i, NULL, NULL);
+        stop_and_start_cut(c, i, nullptr, nullptr);
     }
     cluster_settle(c);
     ck_assert(cluster_log_has(c, 1, "installed a snapshot"));
@@ -684,14 +684,14 @@ TEST(F3_cluster_without_a_valid_state_asks_for_a_backup)
     uint64_t deadline_ms;
 
     for (size_t i = 0; i < 3; i++) {
-        stop_and_start_cut(c, i, NULL, NULL);
+        stop_and_start_cut(c, i, nullptr, nullptr);
     }
     put_keys(c, 0, 1000);
     cluster_settle(c);
     stop_all(c);
     for (size_t i = 0; i < 3; i++) {
         sql(c, i, "state.db", "DELETE FROM state");
-        stop_and_start_cut(c, i, NULL, NULL);
+        stop_and_start_cut(c, i, nullptr, nullptr);
     }
     deadline_ms = clock_ms() + WAIT_TIMEOUT_MS;
     for (size_t i = 0; i < 3; i++) {
@@ -711,7 +711,7 @@ TEST(D12_member_without_a_state_serves_no_reads_until_it_is_rebuilt)
 {
     static const char *const slow[] = {"--snapshot-catchup-entries", "20",
                                        "--snapshot-bytes-per-second", "200000",
-                                       NULL};
+                                       nullptr};
     struct cluster *c = cluster_new(&(struct cluster_config){
         .n = 3, .heartbeat_ms = "30", .election_ms = "250"});
     uint64_t deadline_ms = clock_ms() + 2 * WAIT_TIMEOUT_MS;
@@ -736,7 +736,7 @@ TEST(D12_member_without_a_state_serves_no_reads_until_it_is_rebuilt)
         ck_assert_msg(!served || a.range->n_kvs == 1,
                       "it shows an empty store at revision %lld",
                       served ? (long long)a.range->header->revision : 0);
-        rejected += strstr(a.text, "has not caught up") != NULL;
+        rejected += strstr(a.text, "has not caught up") != nullptr;
         answer_release(&a);
         ck_assert_uint_lt(clock_ms(), deadline_ms);
         short_sleep();
@@ -785,5 +785,5 @@ TEST(F11_diverged_member_stops_and_is_repaired)
 
 int main(void)
 {
-    return program_run(NULL, NULL);
+    return program_run(nullptr, nullptr);
 }

@@ -33,7 +33,7 @@ static void assert_start_fails(const char *const *argv, int status,
 
     ck_assert_msg(got == status, "status %d and not %d: %s", got, status,
                   output);
-    ck_assert_msg(strstr(output, text) != NULL, "not in the output: \"%s\": %s",
+    ck_assert_msg(strstr(output, text) != nullptr, "not in the output: \"%s\": %s",
                   text, output);
 }
 
@@ -67,14 +67,14 @@ TEST(invalid_flag_is_named_and_exits_with_2, .runs = ARRAY_LENGTH(bad_flags))
 
 TEST(port_in_use_is_reported)
 {
-    struct cluster *c = up(1, NULL);
+    struct cluster *c = up(1, nullptr);
     char *client = mem_printf("http://%s", cluster_address(c, 0));
     char *peer_address = free_address();
     char *peer = mem_printf("http://%s", peer_address);
     char *data = mem_printf("%s/other", cluster_dir(c));
     const char *argv[] = {
         pawld_path(), "--data-dir",         data, "--listen-client-urls",
-        client,       "--listen-peer-urls", peer, NULL};
+        client,       "--listen-peer-urls", peer, nullptr};
     struct stat st;
 
     assert_start_fails(argv, 1, "Address already in use");
@@ -90,7 +90,7 @@ TEST(port_in_use_is_reported)
 
 TEST(second_process_on_a_data_directory_exits)
 {
-    struct cluster *c = up(1, NULL);
+    struct cluster *c = up(1, nullptr);
     char *addresses[2] = {free_address(), free_address()};
     char *client = mem_printf("http://%s", addresses[0]);
     char *peer = mem_printf("http://%s", addresses[1]);
@@ -101,7 +101,7 @@ TEST(second_process_on_a_data_directory_exits)
                           client,
                           "--listen-peer-urls",
                           peer,
-                          NULL};
+                          nullptr};
     /* These files look like a snapshot in transfer and a log under repair. */
     const char *const at_work[] = {"snapshot/outgoing.db", "raft.db.repairing"};
 
@@ -145,7 +145,7 @@ TEST(data_directory_that_cannot_be_created_is_reported)
                           client,
                           "--listen-peer-urls",
                           peer,
-                          NULL};
+                          nullptr};
 
     assert_start_fails(argv, 1, "/proc/no/such/dir");
     free(addresses[0]);
@@ -178,17 +178,17 @@ static void assert_rejects(struct cluster *c, const char *const *flags,
 
 TEST(state_of_another_member_is_set_aside)
 {
-    struct cluster *c = up(3, NULL);
+    struct cluster *c = up(3, nullptr);
     char *copy = mem_printf("%s/state.db", cluster_member_dir(c, 0));
     char *original = mem_printf("%s/state.db", cluster_member_dir(c, 1));
-    const char *mix_up[] = {"/bin/cp", original, copy, NULL};
+    const char *mix_up[] = {"/bin/cp", original, copy, nullptr};
 
     step_put(c, 0, "k", "v");
     cluster_settle(c);
     for (size_t i = 0; i < 3; i++) {
         cluster_stop(c, i);
     }
-    ck_assert_int_eq(run_program(mix_up, WAIT_TIMEOUT_MS, NULL, 0), 0);
+    ck_assert_int_eq(run_program(mix_up, WAIT_TIMEOUT_MS, nullptr, 0), 0);
     for (size_t i = 0; i < 3; i++) {
         cluster_start(c, i);
     }
@@ -205,26 +205,26 @@ TEST(state_of_another_member_is_set_aside)
 
 TEST(F6_copy_of_a_running_member_does_not_replace_it)
 {
-    struct cluster *c = up(3, NULL);
+    struct cluster *c = up(3, nullptr);
     char *copy = mem_printf("%s/copy", cluster_dir(c));
     char *addresses[2] = {free_address(), free_address()};
     char *client = mem_printf("http://%s", addresses[0]);
     char *peer = mem_printf("http://%s", addresses[1]);
     const char *make[] = {"/bin/cp", "-a", "--", cluster_data_dir(c, 0),
-                          copy,      NULL};
+                          copy,      nullptr};
     const char *argv[] = {
         pawld_path(), "--data-dir",         copy, "--listen-client-urls",
-        client,       "--listen-peer-urls", peer, NULL};
+        client,       "--listen-peer-urls", peer, nullptr};
     char output[32768];
     int status;
 
     step_put(c, 0, "k", "v");
     cluster_settle(c);
-    ck_assert_int_eq(run_program(make, WAIT_TIMEOUT_MS, NULL, 0), 0);
+    ck_assert_int_eq(run_program(make, WAIT_TIMEOUT_MS, nullptr, 0), 0);
     status = run_program(argv, WAIT_TIMEOUT_MS, output, sizeof(output));
     ck_assert_msg(
         strstr(output, "another process is running with the same member") !=
-            NULL,
+            nullptr,
         "%s", output);
     ck_assert_int_eq(status, OTHER_DATA);
     ck_assert(!cluster_log_has(c, 0, "another process"));
@@ -289,7 +289,7 @@ static void put_many(struct cluster *c)
     for (int i = 0; i < 300; i++) {
         snprintf(key, sizeof(key), "key-%03d", i);
         snprintf(value, sizeof(value), "value-%03d-%0150d", i, i);
-        step_succeeds(client_put(client, key, value, 0, NULL));
+        step_succeeds(client_put(client, key, value, 0, nullptr));
     }
     client_free(client);
 }
@@ -297,8 +297,8 @@ static void put_many(struct cluster *c)
 /* F2: acknowledged entries must not be truncated as a torn tail. */
 TEST(F2_corrupt_log_is_rejected_and_not_truncated, .runs = 2)
 {
-    const char *nothing[] = {NULL};
-    struct cluster *c = up(1, NULL);
+    const char *nothing[] = {nullptr};
+    struct cluster *c = up(1, nullptr);
 
     put_many(c);
     if (_i == 0) {
@@ -317,8 +317,8 @@ TEST(F2_corrupt_log_is_rejected_and_not_truncated, .runs = 2)
 
 TEST(missing_log_with_a_state_is_rejected)
 {
-    const char *nothing[] = {NULL};
-    struct cluster *c = up(1, NULL);
+    const char *nothing[] = {nullptr};
+    struct cluster *c = up(1, nullptr);
     const char *files[] = {"raft.db", "raft.db-wal", "raft.db-shm"};
 
     put_many(c);
@@ -336,7 +336,7 @@ TEST(missing_log_with_a_state_is_rejected)
 /* state.db can be rebuilt from the log as long as that is not compacted. */
 TEST(missing_state_is_rebuilt_from_the_log)
 {
-    struct cluster *c = up(1, NULL);
+    struct cluster *c = up(1, nullptr);
     char *path = mem_printf("%s/state.db", cluster_member_dir(c, 0));
     char *wal = mem_printf("%s-wal", path);
 
@@ -366,7 +366,7 @@ static unsigned fill(struct cluster *c)
     memset(value, 'v', size - 1);
     do {
         snprintf(key, sizeof(key), "full/%06u", n);
-        a = client_put(client, key, value, 0, NULL);
+        a = client_put(client, key, value, 0, nullptr);
         n += a.code == GRPC_OK;
         answer_release(&a);
         ck_assert_uint_lt(n, 100000);
@@ -397,7 +397,7 @@ static void assert_all_there(struct cluster *c, unsigned n)
 /* F7: the test has no reserve, but a disk with one can fill in the end too. */
 TEST(F7_full_disk_without_a_reserve_stops_the_server_without_data_loss)
 {
-    const char *flags[] = {"--disk-reserve-bytes", "0", NULL};
+    const char *flags[] = {"--disk-reserve-bytes", "0", nullptr};
     char *disk = mem_strdup("/tmp/pawl-e2e-disk-XXXXXX");
     struct cluster *c;
     unsigned n;
@@ -433,14 +433,14 @@ TEST(F7_full_disk_without_a_reserve_stops_the_server_without_data_loss)
  * which a full btrfs has no block. */
 TEST(F7_failed_access_to_a_mapped_file_ends_with_a_message)
 {
-    struct cluster *c = up(1, NULL);
+    struct cluster *c = up(1, nullptr);
     struct client *client = client_new(cluster_address(c, 0));
     char *path = mem_printf("%s/state.db-shm", cluster_member_dir(c, 0));
     struct answer a;
 
     step_put(c, 0, "key", "kept");
     ck_assert_int_eq(truncate(path, 0), 0);
-    a = client_put(client, "other", "may fail", 0, NULL);
+    a = client_put(client, "other", "may fail", 0, nullptr);
     ck_assert_int_eq(cluster_wait_exit(c, 0), 1);
     ck_assert(cluster_log_has(c, 0, "cannot access state.db-shm"));
     cluster_start(c, 0);
@@ -462,10 +462,10 @@ TEST(read_only_mount_is_not_reported_as_a_full_disk)
     disk_mount(disk, "200m");
     c = up(1, disk);
     cluster_kill(c, 0);
-    ck_assert_int_eq(mount(NULL, disk, NULL, MS_REMOUNT | MS_RDONLY, NULL), 0);
-    assert_rejects(c, (const char *[]){NULL}, "Read-only file system");
+    ck_assert_int_eq(mount(nullptr, disk, nullptr, MS_REMOUNT | MS_RDONLY, nullptr), 0);
+    assert_rejects(c, (const char *[]){nullptr}, "Read-only file system");
     ck_assert(!cluster_log_has(c, 0, "disk space"));
-    ck_assert_int_eq(mount(NULL, disk, NULL, MS_REMOUNT, NULL), 0);
+    ck_assert_int_eq(mount(nullptr, disk, nullptr, MS_REMOUNT, nullptr), 0);
     cluster_free(c);
     disk_unmount(disk);
 }
@@ -487,9 +487,9 @@ TEST(F7_file_that_sqlite_cannot_create_is_logged_with_the_cause)
     ck_assert_int_eq(statvfs(disk, &fs), 0);
     snprintf(text, sizeof(text), "nr_inodes=%d",
              (int)(fs.f_files - fs.f_ffree));
-    ck_assert_int_eq(mount(NULL, disk, NULL, MS_REMOUNT, text), 0);
-    assert_rejects(c, (const char *[]){NULL}, "state.db-shm: No space left");
-    ck_assert_int_eq(mount(NULL, disk, NULL, MS_REMOUNT, "nr_inodes=99"), 0);
+    ck_assert_int_eq(mount(nullptr, disk, nullptr, MS_REMOUNT, text), 0);
+    assert_rejects(c, (const char *[]){nullptr}, "state.db-shm: No space left");
+    ck_assert_int_eq(mount(nullptr, disk, nullptr, MS_REMOUNT, "nr_inodes=99"), 0);
     cluster_start(c, 0);
     (void)cluster_leader(c);
     step_assert_value(c, 0, "key", 0, "kept");
@@ -499,5 +499,5 @@ TEST(F7_file_that_sqlite_cannot_create_is_logged_with_the_cause)
 
 int main(void)
 {
-    return program_run(NULL, NULL);
+    return program_run(nullptr, nullptr);
 }

@@ -42,9 +42,9 @@ static char *backup_of(struct cluster *c, size_t i)
 {
     char *from = mem_printf("%s/state.db", cluster_member_dir(c, i));
     char *to = mem_printf("%s/backup", cluster_dir(c));
-    const char *argv[] = {"/bin/cp", "--", from, to, NULL};
+    const char *argv[] = {"/bin/cp", "--", from, to, nullptr};
 
-    ck_assert_int_eq(run_program(argv, WAIT_TIMEOUT_MS, NULL, 0), 0);
+    ck_assert_int_eq(run_program(argv, WAIT_TIMEOUT_MS, nullptr, 0), 0);
     free(from);
     return to;
 }
@@ -53,9 +53,9 @@ static void execute(const char *file, const char *sql)
 {
     sqlite3 *db;
 
-    ck_assert_int_eq(sqlite3_open_v2(file, &db, SQLITE_OPEN_READWRITE, NULL),
+    ck_assert_int_eq(sqlite3_open_v2(file, &db, SQLITE_OPEN_READWRITE, nullptr),
                      SQLITE_OK);
-    ck_assert_int_eq(sqlite3_exec(db, sql, NULL, NULL, NULL), SQLITE_OK);
+    ck_assert_int_eq(sqlite3_exec(db, sql, nullptr, nullptr, nullptr), SQLITE_OK);
     ck_assert_int_eq(sqlite3_changes(db), 1);
     ck_assert_int_eq(sqlite3_close(db), SQLITE_OK);
 }
@@ -93,12 +93,12 @@ TEST(J07_corrupt_backup_and_a_start_after_it_are_rejected,
     cluster_stop(c, 0);
     good = backup_of(c, 0);
     bad = mem_printf("%s.bad", good);
-    const char *argv[] = {"/bin/cp", "--", good, bad, NULL};
-    ck_assert_int_eq(run_program(argv, WAIT_TIMEOUT_MS, NULL, 0), 0);
+    const char *argv[] = {"/bin/cp", "--", good, bad, nullptr};
+    ck_assert_int_eq(run_program(argv, WAIT_TIMEOUT_MS, nullptr, 0), 0);
     execute(bad, corruptions[_i]);
     member_restore_fails(c, 1, bad, "restore: ");
     assert_does_not_start(c, 1);
-    member_restore(c, 1, good, NULL);
+    member_restore(c, 1, good, nullptr);
     member_join(c, 1, 0);
     step_put_with_retries(c, 1, "k2", "x");
     step_assert_value(c, 1, "k", 0, "new");
@@ -116,7 +116,7 @@ TEST(J07_new_member_of_a_restored_cluster_has_the_restored_data)
 
     cluster_stop(c, 0);
     backup = backup_of(c, 0);
-    member_restore(c, 1, backup, NULL);
+    member_restore(c, 1, backup, nullptr);
     /* A restore never overwrites data. */
     member_restore_fails(c, 1, backup, "it contains");
     member_join(c, 1, 0);
@@ -231,13 +231,13 @@ TEST(J07_members_restored_from_different_backups_reject_each_other)
 TEST(single_member_takes_its_new_peer_url)
 {
     struct cluster *c = up(3, 1);
-    const char *flags[] = {"--data-dir", cluster_data_dir(c, 0), NULL};
+    const char *flags[] = {"--data-dir", cluster_data_dir(c, 0), nullptr};
     char *backup;
 
     cluster_stop(c, 0);
     backup = backup_of(c, 0);
     member_wipe(c, 0);
-    member_restore(c, 0, backup, NULL);
+    member_restore(c, 0, backup, nullptr);
     member_join_with(c, 1, 0, flags);
     step_put_with_retries(c, 1, "k2", "x");
     (void)member_add(c, 1, 0, false); /* its old URL is free */
@@ -255,7 +255,7 @@ TEST(restored_member_does_not_start_beside_a_listed_member_with_data)
 
     cluster_stop(c, 0);
     backup = backup_of(c, 0);
-    member_restore(c, 1, backup, NULL);
+    member_restore(c, 1, backup, nullptr);
     member_bootstrap(c, 1, 2);
     step_wait_for_log(c, 1, "waiting for all members of --initial-cluster");
     member_bootstrap(c, 0, 1);
@@ -274,21 +274,21 @@ TEST(J07_leftover_wal_counts_as_existing_data)
     struct cluster *c = up(2, 1);
     char *wal = mem_printf("%s/state.db-wal", cluster_member_dir(c, 1));
     char *of_before = mem_printf("%s/state.db-wal", cluster_member_dir(c, 0));
-    const char *leave[] = {"/bin/cp", "--", of_before, wal, NULL};
-    const char *make[] = {"/bin/mkdir", "-p", cluster_member_dir(c, 1), NULL};
-    const char *clear[] = {"/bin/rm", "--", wal, NULL};
+    const char *leave[] = {"/bin/cp", "--", of_before, wal, nullptr};
+    const char *make[] = {"/bin/mkdir", "-p", cluster_member_dir(c, 1), nullptr};
+    const char *clear[] = {"/bin/rm", "--", wal, nullptr};
     char *backup;
 
     cluster_kill(c, 0);
-    ck_assert_int_eq(run_program(make, WAIT_TIMEOUT_MS, NULL, 0), 0);
-    ck_assert_int_eq(run_program(leave, WAIT_TIMEOUT_MS, NULL, 0), 0);
+    ck_assert_int_eq(run_program(make, WAIT_TIMEOUT_MS, nullptr, 0), 0);
+    ck_assert_int_eq(run_program(leave, WAIT_TIMEOUT_MS, nullptr, 0), 0);
     member_bootstrap(c, 0, 1);
     step_put_with_retries(c, 0, "k", "newest");
     cluster_stop(c, 0);
     backup = backup_of(c, 0);
     member_restore_fails(c, 1, backup, "it contains state.db-wal");
-    ck_assert_int_eq(run_program(clear, WAIT_TIMEOUT_MS, NULL, 0), 0);
-    member_restore(c, 1, backup, NULL);
+    ck_assert_int_eq(run_program(clear, WAIT_TIMEOUT_MS, nullptr, 0), 0);
+    member_restore(c, 1, backup, nullptr);
     member_join(c, 1, 0);
     step_put_with_retries(c, 1, "k2", "x");
     step_assert_value(c, 1, "k", 0, "newest");
@@ -311,7 +311,7 @@ TEST(file_that_is_not_a_backup_is_reported)
 
 /* ---- --force-new-cluster ------------------------------------------------- */
 
-static const char *const forced[] = {"--force-new-cluster", NULL};
+static const char *const forced[] = {"--force-new-cluster", nullptr};
 
 TEST(restored_member_asks_nobody_with_force_new_cluster)
 {
@@ -320,7 +320,7 @@ TEST(restored_member_asks_nobody_with_force_new_cluster)
 
     cluster_stop(c, 0);
     backup = backup_of(c, 0);
-    member_restore(c, 1, backup, NULL);
+    member_restore(c, 1, backup, nullptr);
     member_bootstrap_with(c, 1, 2, forced);
     step_put_with_retries(c, 1, "k2", "x");
     free(backup);
@@ -388,7 +388,7 @@ TEST(J08_removed_member_rejects_force_new_cluster)
     member_bootstrap_with(c, 1, 2, forced);
     ck_assert_int_eq(cluster_wait_exit(c, 1), REMOVED_STATUS);
     backup = backup_of(c, 1);
-    member_restore(c, 2, backup, NULL);
+    member_restore(c, 2, backup, nullptr);
     member_join(c, 2, 0);
     step_put_with_retries(c, 2, "k2", "x");
     step_assert_value(c, 2, "k", 0, "new");
@@ -402,11 +402,11 @@ TEST(J08_force_new_cluster_without_a_log_reports_the_state)
 {
     struct cluster *c = up(2, 2);
     char *log = mem_printf("%s/raft.db", cluster_member_dir(c, 0));
-    const char *lose[] = {"/bin/rm", "--", log, NULL};
+    const char *lose[] = {"/bin/rm", "--", log, nullptr};
 
     cluster_stop(c, 0);
     cluster_kill(c, 1);
-    ck_assert_int_eq(run_program(lose, WAIT_TIMEOUT_MS, NULL, 0), 0);
+    ck_assert_int_eq(run_program(lose, WAIT_TIMEOUT_MS, nullptr, 0), 0);
     member_bootstrap_with(c, 0, 2, forced);
     ck_assert_int_eq(cluster_wait_exit(c, 0), BEYOND_REPAIR_STATUS);
     ck_assert(cluster_log_has(c, 0, "pawl-salvage"));
@@ -419,10 +419,10 @@ TEST(J08_force_new_cluster_without_the_key_reports_the_state)
 {
     struct cluster *c = up(1, 1);
     const char *lose[] = {"/bin/sh", "-c", "rm -- \"$0\"/peerkey*",
-                          cluster_member_dir(c, 0), NULL};
+                          cluster_member_dir(c, 0), nullptr};
 
     cluster_stop(c, 0);
-    ck_assert_int_eq(run_program(lose, WAIT_TIMEOUT_MS, NULL, 0), 0);
+    ck_assert_int_eq(run_program(lose, WAIT_TIMEOUT_MS, nullptr, 0), 0);
     member_bootstrap_with(c, 0, 1, forced);
     ck_assert_int_eq(cluster_wait_exit(c, 0), 1);
     ck_assert(cluster_log_has(c, 0, "has lost its member key"));
@@ -454,5 +454,5 @@ TEST(J08_member_restored_with_others_rejects_force_new_cluster)
 
 int main(void)
 {
-    return program_run(NULL, NULL);
+    return program_run(nullptr, nullptr);
 }

@@ -82,10 +82,10 @@ static void count_entry(void *context, const struct logfile_entry *e)
     Pawl__Command__V1__Command *command;
 
     if (e->type == RAFT_ENTRY_COMMAND) {
-        command = pawl__command__v1__command__unpack(NULL, e->size, e->data);
+        command = pawl__command__v1__command__unpack(nullptr, e->size, e->data);
         ck_assert_ptr_nonnull(command);
         count(context, command);
-        pawl__command__v1__command__free_unpacked(command, NULL);
+        pawl__command__v1__command__free_unpacked(command, nullptr);
     }
 }
 
@@ -109,7 +109,7 @@ static void let_leases_end(void)
         step_succeeds(client_lease_grant(clients[i], 1000 + (int64_t)i, 1));
         snprintf(key, sizeof(key), "leased/%zu", i);
         step_succeeds(
-            client_put(clients[i], key, "v", 1000 + (int64_t)i, NULL));
+            client_put(clients[i], key, "v", 1000 + (int64_t)i, nullptr));
     }
     for (size_t i = 0; i < MEMBERS; i++) {
         bool there = true;
@@ -165,7 +165,7 @@ static void hand_a_lock_round(void)
     }
     call_acquire(&gone, clients[1], &lock);
     wait_for_queue(&gone, MEMBERS + 1);
-    if (gone.rpc == NULL) { /* it got the lock first, and must release it */
+    if (gone.rpc == nullptr) { /* it got the lock first, and must release it */
         struct fence f = granted(&gone);
         struct answer a = client_release(clients[1], &f);
 
@@ -198,7 +198,7 @@ TEST(B11_each_command_is_one_log_entry)
 
     for (size_t i = 0; i < 60; i++) {
         snprintf(key, sizeof(key), "key/%zu", i);
-        step_succeeds(client_put(clients[i % MEMBERS], key, "v", 0, NULL));
+        step_succeeds(client_put(clients[i % MEMBERS], key, "v", 0, nullptr));
     }
     hand_a_lock_round();
     let_leases_end();

@@ -100,7 +100,7 @@ static enum grpc_code put_next(struct fixture *f, size_t i)
 
     key_of(f->n, key);
     memset(value, 'v', sizeof(value) - 1);
-    a = client_put(client, key, value, 0, NULL);
+    a = client_put(client, key, value, 0, nullptr);
     code = a.code;
     ck_assert_msg(code != GRPC_RESOURCE_EXHAUSTED ||
                       strcmp(a.text, NO_SPACE) == 0,
@@ -156,7 +156,7 @@ static void delete_one(struct fixture *f, size_t i, unsigned n)
     char key[32];
 
     key_of(n, key);
-    a = client_delete(client, key, NULL);
+    a = client_delete(client, key, nullptr);
     ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
     ck_assert_int_eq(a.deleted->deleted, 1);
     answer_release(&a);
@@ -174,7 +174,7 @@ static bool says_no_space(struct fixture *f, size_t i)
         ck_assert_int_ge(a.status->dbsizequota, a.status->dbsize);
     }
     for (size_t k = 0; a.code == GRPC_OK && k < a.status->n_errors; k++) {
-        says = says || strstr(a.status->errors[k], "alarm:NOSPACE") != NULL;
+        says = says || strstr(a.status->errors[k], "alarm:NOSPACE") != nullptr;
     }
     answer_release(&a);
     client_free(client);
@@ -489,5 +489,5 @@ TEST(F7_kept_corrupt_file_is_removed_to_free_space_for_a_snapshot)
 
 int main(void)
 {
-    return program_run(NULL, NULL);
+    return program_run(nullptr, nullptr);
 }

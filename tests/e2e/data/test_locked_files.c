@@ -44,7 +44,7 @@ static sqlite3 *open_shell(struct cluster *c, const char *file)
 
 static void run_sql(sqlite3 *shell, const char *sql)
 {
-    ck_assert_msg(sqlite3_exec(shell, sql, NULL, NULL, NULL) == SQLITE_OK, "%s",
+    ck_assert_msg(sqlite3_exec(shell, sql, nullptr, nullptr, nullptr) == SQLITE_OK, "%s",
                   sqlite3_errmsg(shell));
 }
 
@@ -100,5 +100,5 @@ TEST(start_waits_for_a_locked_file, .runs = ARRAY_LENGTH(held))
 
 int main(void)
 {
-    return program_run(NULL, NULL);
+    return program_run(nullptr, nullptr);
 }

@@ -40,7 +40,7 @@ struct reader {
 static struct cluster *up(void)
 {
     static const char *const flags[] = {"--snapshot-catchup-entries", "100",
-                                        NULL};
+                                        nullptr};
 
     return cluster_up(&(struct cluster_config){.n = READERS,
                                                .heartbeat_ms = "30",
@@ -59,7 +59,7 @@ static void write_some(struct past *p, struct client *client, long n)
         memset(value, '.', sizeof(value) - 1);
         value[sizeof(value) - 1] = '\0';
         value[snprintf(value, sizeof(value), "%ld", i)] = '.';
-        a = client_put(client, key, value, 0, NULL);
+        a = client_put(client, key, value, 0, nullptr);
         ck_assert_msg(a.code == GRPC_OK, "put: %s", a.text);
         if (i == 0) {
             p->first = a.put->header->revision;
@@ -76,7 +76,7 @@ static bool is_right(const struct past *p, long key, long as_of,
 {
     long newest = as_of - ((as_of - key) % KEYS + KEYS) % KEYS;
 
-    return strtol((const char *)pair->value.data, NULL, 10) == newest &&
+    return strtol((const char *)pair->value.data, nullptr, 10) == newest &&
            pair->mod_revision == p->first + newest &&
            pair->version == newest / KEYS + 1;
 }
@@ -131,7 +131,7 @@ static void *read_on(void *context)
         read_once(r, client);
     }
     client_free(client);
-    return NULL;
+    return nullptr;
 }
 
 static void start_readers(struct past *p, struct reader *readers)
@@ -141,7 +141,7 @@ static void start_readers(struct past *p, struct reader *readers)
         readers[i].member = i;
         readers[i].random = random_stream(i);
         ck_assert_int_eq(
-            pthread_create(&readers[i].thread, NULL, read_on, &readers[i]), 0);
+            pthread_create(&readers[i].thread, nullptr, read_on, &readers[i]), 0);
     }
 }
 
@@ -149,7 +149,7 @@ static void stop_readers(struct past *p, struct reader *readers)
 {
     atomic_store(&p->over, true);
     for (size_t i = 0; i < READERS; i++) {
-        ck_assert_int_eq(pthread_join(readers[i].thread, NULL), 0);
+        ck_assert_int_eq(pthread_join(readers[i].thread, nullptr), 0);
     }
     ck_assert_msg(atomic_load(&p->wrong) == 0, "%ld wrong answers; %s",
                   atomic_load(&p->wrong), p->what);
@@ -202,5 +202,5 @@ TEST(old_revisions_are_equal_on_all_members)
 
 int main(void)
 {
-    return program_run(NULL, NULL);
+    return program_run(nullptr, nullptr);
 }

@@ -43,7 +43,7 @@ static bool put_up_to(unsigned n)
         struct answer a;
 
         snprintf(key, sizeof(key), "%u/%u", n_keys % 2, n_keys);
-        a = client_put(client, key, value, 0, NULL);
+        a = client_put(client, key, value, 0, nullptr);
         code = a.code;
         ck_assert_msg(code == GRPC_OK || code == GRPC_RESOURCE_EXHAUSTED, "%s",
                       a.text);
@@ -81,7 +81,7 @@ static void assert_two_thirds_fit_again(void)
 TEST(F7_deleted_keys_free_space_at_the_quota)
 {
     cluster = cluster_new(&(struct cluster_config){.n = 1});
-    start((const char *[]){"--quota-backend-bytes", "6000000", NULL});
+    start((const char *[]){"--quota-backend-bytes", "6000000", nullptr});
     assert_two_thirds_fit_again();
     stop();
 }
@@ -95,7 +95,7 @@ TEST(F7_deleted_keys_free_space_on_a_full_disk)
     cluster =
         cluster_new(&(struct cluster_config){.n = 1, .data_parent = volume});
     /* The log is short, so that state.db alone can free space. */
-    start((const char *[]){"--snapshot-catchup-entries", "10", NULL});
+    start((const char *[]){"--snapshot-catchup-entries", "10", nullptr});
     assert_two_thirds_fit_again();
     stop();
     disk_unmount(volume);
@@ -116,7 +116,7 @@ static int64_t file_bytes(void)
 TEST(defragment_responds_when_the_file_is_small)
 {
     cluster = cluster_new(&(struct cluster_config){.n = 1});
-    start((const char *[]){NULL});
+    start((const char *[]){nullptr});
     ck_assert(put_up_to(KEYS));
     delete_half_and_compact();
     ck_assert_int_gt(file_bytes(), KEYS * 2000);
@@ -130,5 +130,5 @@ TEST(defragment_responds_when_the_file_is_small)
 
 int main(void)
 {
-    return program_run(NULL, NULL);
+    return program_run(nullptr, nullptr);
 }

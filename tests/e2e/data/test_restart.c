@@ -87,7 +87,7 @@ TEST(node_killed_during_a_start_starts_again)
                                              1000000};
 
         cluster_start(r.cluster, 0);
-        nanosleep(&moment, NULL); /* the time of the kill is the test's input */
+        nanosleep(&moment, nullptr); /* the time of the kill is the test's input */
         cluster_kill(r.cluster, 0);
     }
     cluster_start(r.cluster, 0);
@@ -131,7 +131,7 @@ TEST(pending_write_gets_a_response_before_the_server_stops)
     put.key = (ProtobufCBinaryData){1, (uint8_t *)"k"};
     atomic_store(&disk->stalled, 1);
     call_start(&call, client, "/etcdserverpb.KV/Put", &put.base,
-               &etcdserverpb__put_response__descriptor, NULL, 0);
+               &etcdserverpb__put_response__descriptor, nullptr, 0);
     while (atomic_load(&disk->waiting) == 0) {
         ck_assert(!call_wait(&call, 1));
     }
@@ -150,5 +150,5 @@ TEST(pending_write_gets_a_response_before_the_server_stops)
 
 int main(void)
 {
-    return program_run(NULL, NULL);
+    return program_run(nullptr, nullptr);
 }

@@ -24,12 +24,12 @@ static const char heartbeat_ms[] = "30", election_ms[] = "300";
  * transfer.
  */
 static const char *const fast[] = {"--snapshot-catchup-entries", "100",
-                                   "--log-level", "debug", NULL};
+                                   "--log-level", "debug", nullptr};
 static const char *const short_log[] = {"--snapshot-catchup-entries", "10",
-                                        "--log-level", "debug", NULL};
+                                        "--log-level", "debug", nullptr};
 static const char *const slow[] = {
     "--snapshot-catchup-entries",  "100",     "--log-level", "debug",
-    "--snapshot-bytes-per-second", "8000000", NULL};
+    "--snapshot-bytes-per-second", "8000000", nullptr};
 
 static struct cluster *up(const char *const *flags)
 {
@@ -50,11 +50,11 @@ static struct cluster *up(const char *const *flags)
 static char *last_in_log(struct cluster *c, size_t i, const char *text)
 {
     FILE *f = fopen(cluster_log(c, i), "re");
-    char line[1024], *found = NULL;
+    char line[1024], *found = nullptr;
 
     ck_assert_ptr_nonnull(f);
-    while (fgets(line, sizeof(line), f) != NULL) {
-        if (strstr(line, text) != NULL) {
+    while (fgets(line, sizeof(line), f) != nullptr) {
+        if (strstr(line, text) != nullptr) {
             free(found);
             found = mem_strdup(strstr(line, text));
         }
@@ -88,7 +88,7 @@ static uint64_t put_many(struct client *c, size_t first, size_t n)
 
         snprintf(key, sizeof(key), "big/%05zu", i % KEYS);
         memset(value, 'a' + (char)(i % 26), VALUE_BYTES);
-        a = client_put(c, key, value, 0, NULL);
+        a = client_put(c, key, value, 0, nullptr);
         ck_assert_msg(a.code == GRPC_OK, "put: %s", a.text);
         answer_release(&a);
         longest_ms = clock_ms() - start_ms > longest_ms ? clock_ms() - start_ms
@@ -201,7 +201,7 @@ TEST(D8_killed_receiver_resumes_the_transfer)
     wait_for_log(c, follower, "receiving a snapshot", 1);
     while (size < 9 << 20) { /* more than may be unsynced */
         f = fopen(path, "re");
-        if (f != NULL) {
+        if (f != nullptr) {
             ck_assert_int_eq(fseek(f, 0, SEEK_END), 0);
             size = ftell(f);
             ck_assert_int_eq(fclose(f), 0);
@@ -212,7 +212,7 @@ TEST(D8_killed_receiver_resumes_the_transfer)
     cluster_start_with(c, follower, slow);
     wait_for_log(c, follower, "receiving a snapshot", 2);
     said = last_in_log(c, follower, "from byte ");
-    ck_assert_int_gt(strtol(said + strlen("from byte "), NULL, 10), 0);
+    ck_assert_int_gt(strtol(said + strlen("from byte "), nullptr, 10), 0);
     free(said);
     verify(c);
     ck_assert_uint_ge(step_count_in_log(c, follower, "installed a snapshot"),
@@ -251,7 +251,7 @@ TEST(D4_D7_D9_receiver_killed_at_any_time_has_the_old_or_new_state, .runs = 3)
                                              1000000};
 
         cluster_start_with(c, follower, fast);
-        nanosleep(&moment, NULL); /* the time of the kill is the test's input */
+        nanosleep(&moment, nullptr); /* the time of the kill is the test's input */
         cluster_kill(c, follower);
         if (step_count_in_log(c, follower, "installed a snapshot") > 0) {
             struct client *client =
@@ -430,5 +430,5 @@ TEST(D8_log_compaction_waits_for_a_slow_copy)
 
 int main(void)
 {
-    return program_run(NULL, NULL);
+    return program_run(nullptr, nullptr);
 }

@@ -59,7 +59,7 @@ static void clear_header(ProtobufCMessage *m)
 {
     Etcdserverpb__ResponseHeader *h = ((Etcdserverpb__PutResponse *)m)->header;
 
-    if (h != NULL) {
+    if (h != nullptr) {
         h->cluster_id = h->member_id = h->raft_term = 0;
     }
 }
@@ -184,7 +184,7 @@ static void remove_order(const Etcdserverpb__RangeRequest *rq,
         qsort(rs->kvs, rs->n_kvs, sizeof(rs->kvs[0]), compare_pairs);
     }
     while (rs->more && rs->n_kvs > 0) { /* maybe others: the limit was later */
-        mvccpb__key_value__free_unpacked(rs->kvs[--rs->n_kvs], NULL);
+        mvccpb__key_value__free_unpacked(rs->kvs[--rs->n_kvs], nullptr);
     }
 }
 
@@ -305,10 +305,10 @@ static bool is_tolerated(const struct exchange *x, int etcd_version)
         if (!applies(d, etcd_version)) {
             continue;
         }
-        if (d->tolerates != NULL && d->tolerates(x)) {
+        if (d->tolerates != nullptr && d->tolerates(x)) {
             return true;
         }
-        if (d->remove != NULL) {
+        if (d->remove != nullptr) {
             edit(d, x);
         }
     }

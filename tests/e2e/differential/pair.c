@@ -32,13 +32,13 @@ static pid_t start_process(const char *dir, const char *address)
         (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
         (void)!freopen(log, "w", stderr);
         (void)execlp(
-            program != NULL ? program : "etcd", "etcd", "--data-dir", dir,
+            program != nullptr ? program : "etcd", "etcd", "--data-dir", dir,
             "--listen-client-urls", client_url, "--advertise-client-urls",
             client_url, "--listen-peer-urls", peer_url,
             "--initial-advertise-peer-urls", peer_url, "--initial-cluster",
             cluster, "--heartbeat-interval", HEARTBEAT_MS, "--election-timeout",
             ELECTION_MS, "--quota-backend-bytes", "8000000000", "--log-level",
-            "error", "--unsafe-no-fsync", (char *)NULL);
+            "error", "--unsafe-no-fsync", (char *)nullptr);
         _exit(127);
     }
     free(peers);
@@ -59,7 +59,7 @@ static int wait_for_version(struct etcd *e)
     while ((a = client_get(e->client, "a", 0, false)).code != GRPC_OK) {
         answer_release(&a);
         ck_assert_msg(clock_ms() < deadline_ms &&
-                          waitpid(e->pid, NULL, WNOHANG) == 0,
+                          waitpid(e->pid, nullptr, WNOHANG) == 0,
                       "etcd does not run: it is in Debian's etcd-server; ETCD "
                       "can name another one");
         short_sleep();
@@ -86,7 +86,7 @@ void etcd_stop(struct etcd *e)
 {
     client_free(e->client);
     kill(e->pid, SIGKILL);
-    (void)waitpid(e->pid, NULL, 0);
+    (void)waitpid(e->pid, nullptr, 0);
     free(e->address);
 }
 
@@ -101,7 +101,7 @@ void pair_up(struct pair *p, const char *cache_bytes)
                        })};
     cluster_start_with(
         p->cluster, 0,
-        (const char *[]){"--value-cache-bytes", cache_bytes, NULL});
+        (const char *[]){"--value-cache-bytes", cache_bytes, nullptr});
     cluster_settle(p->cluster);
     dir = mem_printf("%s/etcd", cluster_dir(p->cluster));
     etcd_start(&p->etcd, dir);
@@ -126,7 +126,7 @@ struct exchange pair_call(struct pair *p, const char *path,
     struct call calls[BOTH];
 
     for (int i = 0; i < BOTH; i++) {
-        call_start(&calls[i], p->clients[i], path, request, response, NULL, 0);
+        call_start(&calls[i], p->clients[i], path, request, response, nullptr, 0);
     }
     for (int i = 0; i < BOTH; i++) {
         ck_assert(call_wait(&calls[i], CALL_MS + WAIT_TIMEOUT_MS));

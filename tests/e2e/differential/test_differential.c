@@ -58,7 +58,7 @@ static struct random random_of(const struct sequence *s, uint64_t step)
 static void show(const char *whose, const struct answer *a)
 {
     printf("%s: %s %s ", whose, grpc_code_name((int)a->code), a->text);
-    if (a->any != NULL) {
+    if (a->any != nullptr) {
         print_message(a->any);
     }
     printf("\n");
@@ -69,7 +69,7 @@ static void read_revision(struct run *r, const struct exchange *x)
     const struct answer *a = &x->answers[ETCD];
     const Etcdserverpb__ResponseHeader *h;
 
-    if (a->code == GRPC_OK && strstr(x->path, "Stream") == NULL) {
+    if (a->code == GRPC_OK && strstr(x->path, "Stream") == nullptr) {
         h = a->put->header; /* the first field of each response */
         r->choice.now = h->revision;
     }
@@ -141,7 +141,7 @@ static void align_revisions(struct pair *p)
     while ((pawl = revision_of(p->clients[PAWL])) !=
            (etcd = revision_of(p->clients[ETCD]))) {
         step_succeeds(client_put(p->clients[pawl < etcd ? PAWL : ETCD], "a", "",
-                                 0, NULL));
+                                 0, nullptr));
     }
 }
 
@@ -159,8 +159,8 @@ static void empty_stores(struct run *r)
     revoke_all(r->pair->clients[ETCD]);
     align_revisions(r->pair);
     step_succeeds(client_put(r->pair->clients[PAWL], "a", "", 0,
-                             NULL)); /* so that the next request deletes some */
-    step_succeeds(client_put(r->pair->clients[ETCD], "a", "", 0, NULL));
+                             nullptr)); /* so that the next request deletes some */
+    step_succeeds(client_put(r->pair->clients[ETCD], "a", "", 0, nullptr));
     all.key = all.range_end = (ProtobufCBinaryData){1, zero};
     x = pair_call(r->pair, "/etcdserverpb.KV/DeleteRange", &all.base,
                   &etcdserverpb__delete_range_response__descriptor);
@@ -423,7 +423,7 @@ TEST(random_requests_get_the_responses_of_etcd,
      .runs = ARRAY_LENGTH(cache_sizes), .timeout_s = 24 * 3600)
 {
     const char *rounds = getenv("ROUNDS");
-    size_t n = rounds != NULL ? (strtoul(rounds, NULL, 10) + 1) / 2 : 0;
+    size_t n = rounds != nullptr ? (strtoul(rounds, nullptr, 10) + 1) / 2 : 0;
     uint64_t end_ms;
     struct pair pair;
     size_t done = 0, n_different;
@@ -433,7 +433,7 @@ TEST(random_requests_get_the_responses_of_etcd,
     n_different = !compare_new_stores(&pair);
     end_ms = clock_ms() + SAMPLE_MS / 2;
     while (n_different < DIFFERENCES_MAX &&
-           (rounds != NULL ? done < n : clock_ms() < end_ms)) {
+           (rounds != nullptr ? done < n : clock_ms() < end_ms)) {
         struct sequence s = {.seed = program_seed() + 2 * done++,
                              .print = DIFFERENCES};
 
@@ -457,5 +457,5 @@ TEST(random_requests_get_the_responses_of_etcd,
 
 int main(void)
 {
-    return program_run(NULL, NULL);
+    return program_run(nullptr, nullptr);
 }

@@ -90,7 +90,7 @@ static void put_with_lease(struct store *s, const char *key, int64_t lease)
     struct answer a = client_lease_grant(s->etcd.client, lease, 3600);
 
     answer_release(&a);
-    expect_ok(s, client_put(s->etcd.client, key, "leased", lease, NULL));
+    expect_ok(s, client_put(s->etcd.client, key, "leased", lease, nullptr));
 }
 
 static void send_random_request(struct store *s)
@@ -98,7 +98,7 @@ static void send_random_request(struct store *s)
     struct chosen c = choose_call(&s->choice);
 
     /* Such a lease might expire during the test. */
-    if (strstr(c.path, "LeaseGrant") == NULL) {
+    if (strstr(c.path, "LeaseGrant") == nullptr) {
         struct answer a =
             client_call(s->etcd.client, c.path, c.request, c.response);
 
@@ -215,7 +215,7 @@ static void compare_store(struct store *s, struct client *copy)
 
 /* ---- the trip ------------------------------------------------------------ */
 
-#define RUN(...) run((const char *const[]){__VA_ARGS__, NULL})
+#define RUN(...) run((const char *const[]){__VA_ARGS__, nullptr})
 
 static void run(const char *const *argv)
 {
@@ -255,7 +255,7 @@ static void migrate_to_pawl(struct store *s, struct cluster *c,
 static void migrate_back(struct store *s, struct cluster *c, const char *file)
 {
     const char *tool =
-        getenv("ETCDUTL") != NULL ? getenv("ETCDUTL") : "etcdctl";
+        getenv("ETCDUTL") != nullptr ? getenv("ETCDUTL") : "etcdctl";
     char *dir = mem_printf("%s/second", cluster_dir(c));
     struct etcd second;
 
@@ -265,7 +265,7 @@ static void migrate_back(struct store *s, struct cluster *c, const char *file)
     etcd_start(&second, dir);
     compare_store(s, second.client);
     /* etcd takes apart the trees that pawl has built. */
-    expect_ok(s, client_put(second.client, "a", "", 0, NULL));
+    expect_ok(s, client_put(second.client, "a", "", 0, nullptr));
     expect_ok(s, delete_all(second.client));
     expect_ok(s, compact(second.client, s->choice.now, true));
     save(second.address, file);
@@ -278,7 +278,7 @@ static size_t n_stores(void)
 {
     const char *text = getenv("STORES");
 
-    return text != NULL ? strtoul(text, NULL, 10) : ARRAY_LENGTH(kinds);
+    return text != nullptr ? strtoul(text, nullptr, 10) : ARRAY_LENGTH(kinds);
 }
 
 TEST(store_is_the_same_after_etcd_pawl_etcd, .runs = n_stores())
@@ -307,5 +307,5 @@ TEST(store_is_the_same_after_etcd_pawl_etcd, .runs = n_stores())
 int main(void)
 {
     (void)program_seed(); /* one for all tests */
-    return program_run(NULL, NULL);
+    return program_run(nullptr, nullptr);
 }

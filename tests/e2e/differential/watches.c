@@ -29,7 +29,7 @@ static struct watch_seen *find(struct watch_side *side, int64_t id)
             return &side->seen[i - 1];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static Mvccpb__Event *copy_event(const Mvccpb__Event *event)
@@ -39,7 +39,7 @@ static Mvccpb__Event *copy_event(const Mvccpb__Event *event)
     Mvccpb__Event *copy;
 
     mvccpb__event__pack(event, bytes);
-    copy = mvccpb__event__unpack(NULL, size, bytes);
+    copy = mvccpb__event__unpack(nullptr, size, bytes);
     free(bytes);
     return copy;
 }
@@ -97,7 +97,7 @@ static void on_response(void *context, const ProtobufCMessage *m)
         return;
     }
     seen = find(side, rs->watch_id);
-    if (seen == NULL) {
+    if (seen == nullptr) {
         snprintf(side->problem, sizeof(side->problem),
                  "a response for watch %" PRId64, rs->watch_id);
         return;
@@ -150,9 +150,9 @@ static bool wait_for_all(struct watches *w)
         struct watch_side *side = &w->sides[i];
 
         while (!has_all(w, side)) {
-            if (side->call.rpc == NULL || clock_ms() > end_ms) {
+            if (side->call.rpc == nullptr || clock_ms() > end_ms) {
                 snprintf(side->problem, sizeof(side->problem),
-                         side->call.rpc == NULL ? "the stream has ended"
+                         side->call.rpc == nullptr ? "the stream has ended"
                                                 : "a response is missing");
                 return false;
             }
@@ -184,7 +184,7 @@ void watches_close(struct watches *w)
         call_cancel(&side->call);
         for (size_t j = 0; j < side->n_created; j++) {
             for (size_t k = 0; k < side->seen[j].n_events; k++) {
-                mvccpb__event__free_unpacked(side->seen[j].events[k], NULL);
+                mvccpb__event__free_unpacked(side->seen[j].events[k], nullptr);
             }
             free(side->seen[j].events);
         }

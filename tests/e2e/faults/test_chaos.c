@@ -64,7 +64,7 @@ static void leave_leader_alone(struct run *r, size_t leader)
     for (size_t i = 1; i < n; i++) {
         cluster_kill(r->cluster, (leader + i) % n);
     }
-    nanosleep(&moment, NULL); /* time for a wrong acknowledgement */
+    nanosleep(&moment, nullptr); /* time for a wrong acknowledgement */
     cluster_kill(r->cluster, leader);
     for (size_t i = 1; i < n; i++) {
         cluster_start(r->cluster, (leader + i) % n);
@@ -104,7 +104,7 @@ static unsigned rounds(void)
 {
     const char *given = getenv("ROUNDS");
 
-    return given != NULL ? (unsigned)strtoul(given, NULL, 10) : ROUNDS;
+    return given != nullptr ? (unsigned)strtoul(given, nullptr, 10) : ROUNDS;
 }
 
 static uint64_t term_now(struct cluster *c)
@@ -154,5 +154,5 @@ TEST(acknowledged_writes_survive_leader_failures)
 
 int main(void)
 {
-    return program_run(NULL, NULL);
+    return program_run(nullptr, nullptr);
 }

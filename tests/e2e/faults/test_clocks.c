@@ -98,7 +98,7 @@ TEST(I05_wall_clock_changes_end_no_lease_and_no_term)
             set_clock(i, steps[k].ahead_s);
         }
         do {
-            step_succeeds(client_put(client, "other", "v", 0, NULL));
+            step_succeeds(client_put(client, "other", "v", 0, nullptr));
             ck_assert_msg(is_there(KEY), "step %zu ended it", k);
             short_sleep();
         } while (clock_ms() < until_ms);

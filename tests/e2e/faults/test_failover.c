@@ -43,14 +43,14 @@ static uint64_t measure(struct cluster *c, struct random *r)
     size_t leader = cluster_leader(c);
     size_t other = (leader + 1 + random_below(r, 2)) % 3;
     struct client *client = client_new(cluster_address(c, other));
-    struct answer a = client_put(client, "before", "", 0, NULL);
+    struct answer a = client_put(client, "before", "", 0, nullptr);
     uint64_t start_us;
 
     ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
     answer_release(&a);
     start_us = clock_us();
     cluster_kill(c, leader);
-    a = client_put(client, "after", "", 0, NULL);
+    a = client_put(client, "after", "", 0, nullptr);
     start_us = clock_us() - start_us;
     ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
     answer_release(&a);
@@ -116,7 +116,7 @@ static void *write_on(void *context)
     client_set_timeout(client, WAIT_TIMEOUT_MS);
     while (!atomic_load(&w->stop) && !atomic_load(&w->rejected)) {
         uint64_t start_us = clock_us();
-        struct answer a = client_put(client, "k", "", 0, NULL);
+        struct answer a = client_put(client, "k", "", 0, nullptr);
 
         start_us = clock_us() - start_us;
         w->longest_us = start_us > w->longest_us ? start_us : w->longest_us;
@@ -127,7 +127,7 @@ static void *write_on(void *context)
         atomic_fetch_add(&w->written, 1);
     }
     client_free(client);
-    return NULL;
+    return nullptr;
 }
 
 static void wait_for_writes(struct writing *w, unsigned n, const char *when)
@@ -191,14 +191,14 @@ static struct stop stop_the_leader(struct cluster *c)
 
     ck_assert(cluster_status(c, leader, &before));
     for (size_t i = 0; i < 2; i++) {
-        ck_assert_int_eq(pthread_create(&threads[i], NULL, write_on, &w[i]), 0);
+        ck_assert_int_eq(pthread_create(&threads[i], nullptr, write_on, &w[i]), 0);
     }
     wait_for_both(w, "before the leader stops");
     cluster_stop(c, leader);
     wait_for_both(w, "as the leader stops");
     for (size_t i = 0; i < 2; i++) {
         atomic_store(&w[i].stop, true);
-        ck_assert_int_eq(pthread_join(threads[i], NULL), 0);
+        ck_assert_int_eq(pthread_join(threads[i], nullptr), 0);
         ck_assert_msg(!atomic_load(&w[i].rejected), "a write was refused: %s",
                       w[i].rejection);
         stop.longest_us = w[i].longest_us > stop.longest_us ? w[i].longest_us
@@ -280,5 +280,5 @@ TEST(orderly_stop_does_not_count_as_a_lost_connection)
 
 int main(void)
 {
-    return program_run(NULL, NULL);
+    return program_run(nullptr, nullptr);
 }

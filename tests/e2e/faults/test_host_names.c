@@ -42,8 +42,8 @@ static const char *port_of(const struct cluster *c, size_t i)
 static void start(struct cluster *c, size_t i)
 {
     char *urls[N], *all;
-    const char *flags[] = {"--initial-advertise-peer-urls", NULL,
-                           "--initial-cluster", NULL, NULL};
+    const char *flags[] = {"--initial-advertise-peer-urls", nullptr,
+                           "--initial-cluster", nullptr, nullptr};
 
     for (size_t k = 0; k < N; k++) {
         urls[k] = mem_printf("http://m%zu.test:%s", k + 1, port_of(c, k));
@@ -66,7 +66,7 @@ static void wait_for_write(struct cluster *c, size_t i)
 
     client_set_timeout(client, 3000);
     do {
-        struct answer a = client_put(client, "k", "v", 0, NULL);
+        struct answer a = client_put(client, "k", "v", 0, nullptr);
 
         code = a.code;
         ck_assert_msg(code == GRPC_OK || clock_ms() < deadline_ms, "%s",
@@ -83,10 +83,10 @@ static bool knows_all(const struct cluster *c, size_t i)
     char line[200];
     size_t n = 0;
 
-    while (f != NULL && fgets(line, sizeof(line), f) != NULL) {
+    while (f != nullptr && fgets(line, sizeof(line), f) != nullptr) {
         n++;
     }
-    if (f != NULL) {
+    if (f != nullptr) {
         fclose(f);
     }
     free(path);
@@ -180,5 +180,5 @@ TEST(cluster_is_created_while_lookups_take_longer_than_an_attempt)
 
 int main(void)
 {
-    return program_run(NULL, NULL);
+    return program_run(nullptr, nullptr);
 }

@@ -61,7 +61,7 @@ static bool some_member_writes(struct client **clients, const bool *asked,
         if (asked[i]) {
             client_set_timeout(clients[i], timeout_ms);
             call_start(&calls[i], clients[i], "/etcdserverpb.KV/Put", &put.base,
-                       &etcdserverpb__put_response__descriptor, NULL, 0);
+                       &etcdserverpb__put_response__descriptor, nullptr, 0);
         }
     }
     for (uint64_t end_ms = clock_ms() + timeout_ms;
@@ -85,7 +85,7 @@ static bool some_member_writes(struct client **clients, const bool *asked,
  */
 static uint64_t until_written_ms(uint64_t start_ms, const bool *asked)
 {
-    struct client *clients[CLUSTER_MAX] = {NULL};
+    struct client *clients[CLUSTER_MAX] = {nullptr};
     uint64_t end_ms;
 
     for (size_t i = 0; i < cluster_size(cluster); i++) {
@@ -134,7 +134,7 @@ static void assert_stable(size_t at)
     uint64_t waited_ms = cluster_waited_ms(cluster);
 
     while (clock_ms() < end_ms) {
-        struct answer a = client_put(client, "k", "", 0, NULL);
+        struct answer a = client_put(client, "k", "", 0, nullptr);
 
         if (a.code != GRPC_OK || a.put->header->raft_term != before.term) {
             cluster_skip_if_overloaded(cluster, waited_ms);
@@ -358,9 +358,9 @@ static void start_all(struct call *calls, struct client *client)
     put.key = get.key = (ProtobufCBinaryData){4, (uint8_t *)(uintptr_t) "half"};
     put.value = (ProtobufCBinaryData){4, (uint8_t *)(uintptr_t) "lost"};
     call_start(&calls[0], client, "/etcdserverpb.KV/Range", &get.base,
-               &etcdserverpb__range_response__descriptor, NULL, 0);
+               &etcdserverpb__range_response__descriptor, nullptr, 0);
     call_start(&calls[1], client, "/etcdserverpb.KV/Put", &put.base,
-               &etcdserverpb__put_response__descriptor, NULL, 0);
+               &etcdserverpb__put_response__descriptor, nullptr, 0);
 }
 
 /*
@@ -398,7 +398,7 @@ static void assert_put(size_t at, const char *value)
 {
     struct client *client = step_connect(cluster, at);
 
-    step_succeeds(client_put(client, "half", value, 0, NULL));
+    step_succeeds(client_put(client, "half", value, 0, nullptr));
     client_free(client);
 }
 
@@ -449,5 +449,5 @@ TEST(A14_members_without_peers_reject_requests_in_time)
 
 int main(void)
 {
-    return program_run(NULL, NULL);
+    return program_run(nullptr, nullptr);
 }

@@ -41,7 +41,7 @@ static void leave_one(struct minority *m, bool leader, bool kill)
     m->killed = kill;
     m->client = client_new(cluster_address(m->cluster, m->left));
     client_set_timeout(m->client, 2 * WAIT_TIMEOUT_MS);
-    step_succeeds(client_put(m->client, "k", "old", 0, NULL));
+    step_succeeds(client_put(m->client, "k", "old", 0, nullptr));
     cluster_settle(m->cluster);
     for (i = 1; i < 3; i++) {
         if (kill) {
@@ -91,11 +91,11 @@ static void ask(struct minority *m)
     put.key = get.key = check.name =
         (ProtobufCBinaryData){1, (uint8_t *)(uintptr_t) "k"};
     call_start(&m->calls[0], m->client, "/etcdserverpb.KV/Put", &put.base,
-               &etcdserverpb__put_response__descriptor, NULL, 0);
+               &etcdserverpb__put_response__descriptor, nullptr, 0);
     call_start(&m->calls[1], m->client, "/etcdserverpb.KV/Range", &get.base,
-               &etcdserverpb__range_response__descriptor, NULL, 0);
+               &etcdserverpb__range_response__descriptor, nullptr, 0);
     call_start(&m->calls[2], m->client, "/pawl.v1.Lock/Check", &check.base,
-               &pawl__v1__check_response__descriptor, NULL, 0);
+               &pawl__v1__check_response__descriptor, nullptr, 0);
 }
 
 static void assert_rejects(struct minority *m)
@@ -132,7 +132,7 @@ TEST(one_of_three_members_rejects_writes_and_linearizable_reads)
     for (size_t i = 0; i < ARRAY_LENGTH(m); i++) {
         assert_rejects(&m[i]);
         bring_back(&m[i]);
-        step_succeeds(client_put(m[i].client, "k", "new", 0, NULL));
+        step_succeeds(client_put(m[i].client, "k", "new", 0, nullptr));
         step_assert_answer(client_get(m[i].client, "k", 0, false), "new");
         end(&m[i]);
     }
@@ -152,7 +152,7 @@ TEST(read_without_a_quorum_fails_before_the_client_times_out)
 
         ck_assert_int_ne(a.code, GRPC_OK);
         rejected =
-            a.code == GRPC_UNAVAILABLE && strstr(a.text, no_quorum) != NULL;
+            a.code == GRPC_UNAVAILABLE && strstr(a.text, no_quorum) != nullptr;
         ck_assert_msg(rejected || clock_ms() < deadline_ms, "%s", a.text);
         answer_release(&a);
     }
@@ -161,5 +161,5 @@ TEST(read_without_a_quorum_fails_before_the_client_times_out)
 
 int main(void)
 {
-    return program_run(NULL, NULL);
+    return program_run(nullptr, nullptr);
 }

@@ -37,7 +37,7 @@ static void up(bool slow_disks)
 /* Put a key. Returns the term in the response's header. */
 static uint64_t put(struct client *client)
 {
-    struct answer a = client_put(client, "k", "", 0, NULL);
+    struct answer a = client_put(client, "k", "", 0, nullptr);
     uint64_t term;
 
     ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
@@ -178,7 +178,7 @@ static void write_in_burst(size_t at, uint64_t burst_ms)
     stall_all(true);
     rq.key = (ProtobufCBinaryData){1, (uint8_t *)(uintptr_t) "k"};
     call_start(&call, client, "/etcdserverpb.KV/Put", &rq.base,
-               &etcdserverpb__put_response__descriptor, NULL, 0);
+               &etcdserverpb__put_response__descriptor, nullptr, 0);
     ck_assert(!call_wait(&call, burst_ms));
     stall_all(false);
     ck_assert(call_wait(&call, WAIT_TIMEOUT_MS));
@@ -300,14 +300,14 @@ static void *flood(void *context)
 
     memset(value, 'v', FLOOD_BYTES);
     while (!atomic_load(&f->stop)) {
-        struct answer a = client_put(client, "flood", value, 0, NULL);
+        struct answer a = client_put(client, "flood", value, 0, nullptr);
 
         atomic_fetch_add(a.code == GRPC_OK ? &f->written : &f->rejected, 1);
         answer_release(&a);
     }
     free(value);
     client_free(client);
-    return NULL;
+    return nullptr;
 }
 
 /*
@@ -331,7 +331,7 @@ TEST(B13_forwarded_writes_do_not_delay_heartbeats)
     f.leader = cluster_leader(cluster);
     before = step_status(cluster, f.leader);
     for (size_t i = 0; i < FLOODERS; i++) {
-        ck_assert_int_eq(pthread_create(&threads[i], NULL, flood, &f), 0);
+        ck_assert_int_eq(pthread_create(&threads[i], nullptr, flood, &f), 0);
     }
     start_ms = clock_ms();
     while (clock_ms() - start_ms < 3000 || atomic_load(&f.written) < 8) {
@@ -340,7 +340,7 @@ TEST(B13_forwarded_writes_do_not_delay_heartbeats)
     }
     atomic_store(&f.stop, true);
     for (size_t i = 0; i < FLOODERS; i++) {
-        ck_assert_int_eq(pthread_join(threads[i], NULL), 0);
+        ck_assert_int_eq(pthread_join(threads[i], nullptr), 0);
     }
     printf("%u MB through the followers in %" PRIu64 " ms, %u refused\n",
            atomic_load(&f.written), clock_ms() - start_ms,
@@ -354,5 +354,5 @@ TEST(B13_forwarded_writes_do_not_delay_heartbeats)
 
 int main(void)
 {
-    return program_run(NULL, NULL);
+    return program_run(nullptr, nullptr);
 }

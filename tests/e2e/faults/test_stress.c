@@ -85,10 +85,10 @@ static struct pawl *open_handle(size_t client)
     snprintf(user, sizeof(user), "u%zu", client % USERS);
     return pawl_open(
         &(struct pawl_options){.endpoints = endpoints,
-                               .user = token_ttl != NULL ? user : NULL,
-                               .password = token_ttl != NULL ? "secret" : NULL,
+                               .user = token_ttl != nullptr ? user : nullptr,
+                               .password = token_ttl != nullptr ? "secret" : nullptr,
                                .call_timeout_ms = (uint32_t)WAIT_TIMEOUT_MS},
-        NULL);
+        nullptr);
 }
 
 static bool succeeds(const struct client_thread *c, const char *what,
@@ -117,7 +117,7 @@ static void increment(struct client_thread *c)
                   pawl_put(c->pawl, key, key, &previous, &put))) {
         return;
     }
-    count = put->prev_kv != NULL ? put->prev_kv->version + 1 : 1;
+    count = put->prev_kv != nullptr ? put->prev_kv->version + 1 : 1;
     pawl_free(put);
     raise_to(&counter_seen, count);
     counter_sum += count;
@@ -147,7 +147,7 @@ static void *run_counter(void *context)
         }
         pawl_close(c->pawl);
     }
-    return NULL;
+    return nullptr;
 }
 
 /* The increments have returned 1 to n, each once. */
@@ -157,7 +157,7 @@ static void verify_counter(void)
     int64_t n = (int64_t)run.acknowledged;
     struct pawl_get_result *got;
 
-    ck_assert_int_eq(pawl_get(p, pawl_text("counter"), NULL, &got), PAWL_OK);
+    ck_assert_int_eq(pawl_get(p, pawl_text("counter"), nullptr, &got), PAWL_OK);
     if (got->kvs[0].version != n || counter_sum != n * (n + 1) / 2) {
         run_finding(&run,
                     "the counter is %" PRId64 " after %" PRId64
@@ -184,7 +184,7 @@ static enum pawl_status write_fenced(struct client_thread *c,
     const struct pawl_fence fence = {l->key, l->token};
 
     return pawl_put(c->pawl, pawl_text("fenced"), l->key,
-                    &(struct pawl_put_options){.fence = &fence}, NULL);
+                    &(struct pawl_put_options){.fence = &fence}, nullptr);
 }
 
 /* True if the key was still there. */
@@ -242,7 +242,7 @@ static void lock_once(struct client_thread *c)
         .shared = mode == SHARED,
         .permits = mode == SEMAPHORE ? PERMITS : 0,
     };
-    struct pawl_hold *h = NULL;
+    struct pawl_hold *h = nullptr;
     enum pawl_status st;
     char name[24];
 
@@ -266,7 +266,7 @@ static void *run_locker(void *context)
         pause_ms(random_below(&c->random, 10 * HOLD_MS_MAX));
     } while (!run.stop && run.findings == 0);
     pawl_close(c->pawl);
-    return NULL;
+    return nullptr;
 }
 
 static int compare_holds(const void *a, const void *b)
@@ -318,13 +318,13 @@ static void verify_lock(size_t number, struct lock *lock)
 
 static void call(struct pawl *p, const char *method, const void *request)
 {
-    ck_assert_msg(ctl_call(p, method, request, NULL) == PAWL_OK, "%s: %s",
+    ck_assert_msg(ctl_call(p, method, request, nullptr) == PAWL_OK, "%s: %s",
                   method, pawl_error(p));
 }
 
 static void call_with(struct pawl *p, const char *method, char *a, char *b)
 {
-    ProtobufCMessage *request = ctl_request_new(method, (char *[]){a, b, NULL});
+    ProtobufCMessage *request = ctl_request_new(method, (char *[]){a, b, nullptr});
 
     call(p, method, request);
     free(request);
@@ -341,7 +341,7 @@ static void enable_users(void)
 
     call_with(p, "Auth/UserAdd", name, password);
     call_with(p, "Auth/UserGrantRole", name, name);
-    call_with(p, "Auth/RoleAdd", role, NULL);
+    call_with(p, "Auth/RoleAdd", role, nullptr);
     all.permtype = AUTHPB__PERMISSION__TYPE__READWRITE;
     all.key = all.range_end = (ProtobufCBinaryData){1, (uint8_t[]){'\0'}};
     grant.name = role;
@@ -352,7 +352,7 @@ static void enable_users(void)
         call_with(p, "Auth/UserAdd", name, password);
         call_with(p, "Auth/UserGrantRole", name, role);
     }
-    call(p, "Auth/AuthEnable", NULL);
+    call(p, "Auth/AuthEnable", nullptr);
     pawl_close(p);
 }
 
@@ -365,7 +365,7 @@ static char *token_flag(const char *key_file)
     fputs("the key that signs the tokens of this test", f);
     ck_assert_int_eq(fclose(f), 0);
     return mem_printf("jwt,sign-method=HS256,priv-key=%s,ttl=%s", key_file,
-                      token_ttl != NULL ? token_ttl : "5m");
+                      token_ttl != nullptr ? token_ttl : "5m");
 }
 
 /* ---- faults -------------------------------------------------------------- */
@@ -375,7 +375,7 @@ enum fault { KILL, PAUSE, PARTITION, DROP_INBOUND_THEN_KILL, FAULTS };
 static bool leads(struct pawl *p, size_t member)
 {
     Etcdserverpb__StatusResponse *r;
-    bool is_leader = ctl_call_endpoint(p, member, "Maintenance/Status", NULL,
+    bool is_leader = ctl_call_endpoint(p, member, "Maintenance/Status", nullptr,
                                        &r) == PAWL_OK &&
                      r->leader == r->header->member_id;
 
@@ -466,8 +466,8 @@ static void inject_faults_for(uint64_t duration_ms)
 
 static void start_cluster(void)
 {
-    static const char *flags[] = {"--bcrypt-cost", "4", "--auth-token", NULL,
-                                  NULL};
+    static const char *flags[] = {"--bcrypt-cost", "4", "--auth-token", nullptr,
+                                  nullptr};
     char *key_file;
 
     net = network_new(3);
@@ -486,7 +486,7 @@ static void start_cluster(void)
     snprintf(endpoints, sizeof(endpoints), "%s,%s,%s",
              cluster_address(run.cluster, 0), cluster_address(run.cluster, 1),
              cluster_address(run.cluster, 2));
-    if (token_ttl != NULL) {
+    if (token_ttl != nullptr) {
         enable_users();
     }
 }
@@ -521,7 +521,7 @@ static void stop_clients(void)
     run.stop = true;
     ck_assert_int_eq(eventfd_write(stop_fd, 1), 0);
     for (size_t i = 0; i < ARRAY_LENGTH(clients); i++) {
-        wait_until(pthread_tryjoin_np(clients[i].thread, NULL) == 0,
+        wait_until(pthread_tryjoin_np(clients[i].thread, nullptr) == 0,
                    short_sleep());
     }
 }
@@ -531,7 +531,7 @@ static uint64_t duration_ms(void)
     const char *given = getenv("TIME");
     double ms = 0;
 
-    if (given != NULL && given[0] != '\0' &&
+    if (given != nullptr && given[0] != '\0' &&
         !duration_parse(given, SECOND_MS, &ms)) {
         fprintf(stderr, "TIME must be a duration, such as 30m\n");
         exit(2);
@@ -546,8 +546,8 @@ TEST(J1_locks_and_counters_stay_exact_under_faults,
 
     test_clock_use_real();
     token_ttl = getenv("TOKEN_TTL");
-    if (token_ttl != NULL && token_ttl[0] == '\0') {
-        token_ttl = NULL;
+    if (token_ttl != nullptr && token_ttl[0] == '\0') {
+        token_ttl = nullptr;
     }
     start_cluster();
     start_clients();
@@ -571,5 +571,5 @@ TEST(J1_locks_and_counters_stay_exact_under_faults,
 
 int main(void)
 {
-    return program_run(NULL, NULL);
+    return program_run(nullptr, nullptr);
 }

@@ -48,7 +48,7 @@ void short_sleep(void)
 {
     struct timespec ts = {.tv_nsec = 2 * 1000 * 1000};
 
-    nanosleep(&ts, NULL);
+    nanosleep(&ts, nullptr);
 }
 
 void built_path(char *path, size_t size, const char *name)
@@ -58,7 +58,7 @@ void built_path(char *path, size_t size, const char *name)
 
     ck_assert_int_gt(n, 0);
     path[n] = '\0';
-    while ((slash = strrchr(path, '/')) != NULL) {
+    while ((slash = strrchr(path, '/')) != nullptr) {
         snprintf(slash, size - (size_t)(slash - path), "/%s", name);
         if (access(path, F_OK) == 0) {
             return;
@@ -126,9 +126,9 @@ char *free_address(void)
 static char *make_dir(void)
 {
     const char *tmp = getenv("TMPDIR");
-    char *dir = mem_printf("%s/pawl-e2e-XXXXXX", tmp != NULL ? tmp : "/tmp");
+    char *dir = mem_printf("%s/pawl-e2e-XXXXXX", tmp != nullptr ? tmp : "/tmp");
 
-    ck_assert_msg(mkdtemp(dir) != NULL, "mkdtemp %s: %s", dir, strerror(errno));
+    ck_assert_msg(mkdtemp(dir) != nullptr, "mkdtemp %s: %s", dir, strerror(errno));
     return dir;
 }
 
@@ -140,7 +140,7 @@ static void *share(const char *path, size_t size)
 
     ck_assert_int_ge(fd, 0);
     ck_assert_int_eq(ftruncate(fd, (off_t)size), 0);
-    shared = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+    shared = mmap(nullptr, size, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
     ck_assert_ptr_ne(shared, MAP_FAILED);
     close(fd);
     return shared;
@@ -151,8 +151,8 @@ static bool is_given(const struct cluster *c, const char *address)
     for (size_t i = 0; i < c->config.n; i++) {
         const struct member *m = &c->members[i];
 
-        if ((m->address != NULL && strcmp(m->address, address) == 0) ||
-            (m->peer_address != NULL &&
+        if ((m->address != nullptr && strcmp(m->address, address) == 0) ||
+            (m->peer_address != nullptr &&
              strcmp(m->peer_address, address) == 0)) {
             return true;
         }
@@ -169,7 +169,7 @@ static char *address_of(const struct cluster *c, size_t i, const char *shared,
 {
     char *address;
 
-    if (c->config.network != NULL) {
+    if (c->config.network != nullptr) {
         return mem_printf("%s:%d", network_host(c->config.network, i), port);
     }
     address = address_on(shared);
@@ -195,7 +195,7 @@ struct cluster *cluster_new(const struct cluster_config *config)
 
         m->name = mem_printf("m%zu", i + 1);
         m->data_dir = mem_printf(
-            "%s/%s", config->data_parent != NULL ? config->data_parent : c->dir,
+            "%s/%s", config->data_parent != nullptr ? config->data_parent : c->dir,
             m->name);
         m->member_dir = mem_printf("%s/member", m->data_dir);
         m->log = mem_printf("%s/%s.log", c->dir, m->name);
@@ -236,9 +236,9 @@ struct cluster *cluster_up(const struct cluster_config *config)
 
 static void remove_tree(const char *dir)
 {
-    const char *argv[] = {"/bin/rm", "-rf", "--", dir, NULL};
+    const char *argv[] = {"/bin/rm", "-rf", "--", dir, nullptr};
 
-    (void)run_program(argv, WAIT_TIMEOUT_MS, NULL, 0); /* errors are ignored */
+    (void)run_program(argv, WAIT_TIMEOUT_MS, nullptr, 0); /* errors are ignored */
 }
 
 void cluster_free(struct cluster *c)
@@ -253,10 +253,10 @@ void cluster_free(struct cluster *c)
     for (size_t i = 0; i < c->config.n; i++) {
         struct member *m = &c->members[i];
 
-        if (m->disk != NULL) {
+        if (m->disk != nullptr) {
             munmap(m->disk, sizeof(*m->disk));
         }
-        if (m->clock != NULL) {
+        if (m->clock != nullptr) {
             munmap(m->clock, sizeof(*m->clock));
         }
         free(m->disk_path);
@@ -399,7 +399,7 @@ static void wait_for_logger(pid_t pid)
     glob_t tasks;
 
     snprintf(pattern, sizeof(pattern), "/proc/%d/task/*/stat", (int)pid);
-    if (pid == 0 || glob(pattern, 0, NULL, &tasks) != 0) {
+    if (pid == 0 || glob(pattern, 0, nullptr, &tasks) != 0) {
         return;
     }
     for (size_t i = 0; i < tasks.gl_pathc; i++) {
@@ -408,10 +408,10 @@ static void wait_for_logger(pid_t pid)
         while (writes) {
             FILE *f = fopen(tasks.gl_pathv[i], "r");
 
-            writes = f != NULL && fgets(text, sizeof(text), f) != NULL &&
-                     (strstr(text, "(logger) R") != NULL ||
-                      strstr(text, "(logger) D") != NULL);
-            if (f != NULL) {
+            writes = f != nullptr && fgets(text, sizeof(text), f) != nullptr &&
+                     (strstr(text, "(logger) R") != nullptr ||
+                      strstr(text, "(logger) D") != nullptr);
+            if (f != nullptr) {
                 fclose(f);
             }
             if (writes) {
@@ -430,10 +430,10 @@ bool cluster_log_has(const struct cluster *c, size_t i, const char *text)
 
     wait_for_logger(c->members[i].pid);
     f = fopen(c->members[i].log, "r");
-    while (f != NULL && !found && fgets(line, sizeof(line), f) != NULL) {
-        found = strstr(line, text) != NULL;
+    while (f != nullptr && !found && fgets(line, sizeof(line), f) != nullptr) {
+        found = strstr(line, text) != nullptr;
     }
-    if (f != NULL) {
+    if (f != nullptr) {
         fclose(f);
     }
     return found;
@@ -488,22 +488,22 @@ static pid_t spawn_member(struct cluster *c, size_t i, const char *const *argv,
     char path[4096];
 
     built_path(path, sizeof(path),
-               m->clock != NULL  ? "tests/e2e/preload/wallclock.so"
-               : m->disk != NULL ? "tests/e2e/preload/slowdisk.so"
+               m->clock != nullptr  ? "tests/e2e/preload/wallclock.so"
+               : m->disk != nullptr ? "tests/e2e/preload/slowdisk.so"
                                  : "tests/e2e/preload/quota.so");
     pid = fork();
     ck_assert_int_ge(pid, 0);
     if (pid == 0) {
-        if (c->config.network != NULL) {
+        if (c->config.network != nullptr) {
             network_enter(c->config.network, i);
         }
-        if (m->disk != NULL || m->clock != NULL || c->config.quotas) {
+        if (m->disk != nullptr || m->clock != nullptr || c->config.quotas) {
             setenv("LD_PRELOAD", path, 1);
         }
-        if (m->disk != NULL) {
+        if (m->disk != nullptr) {
             setenv(SLOWDISK_ENV, m->disk_path, 1);
         }
-        if (m->clock != NULL) {
+        if (m->clock != nullptr) {
             setenv(WALLCLOCK_ENV, m->clock_path, 1);
         }
         exec_child(argv, fd, parent);
@@ -518,9 +518,9 @@ static char *url_of(const char *address)
 
 void cluster_start(struct cluster *c, size_t i)
 {
-    static const char *const none[] = {NULL};
+    static const char *const none[] = {nullptr};
 
-    cluster_start_with(c, i, c->config.flags != NULL ? c->config.flags : none);
+    cluster_start_with(c, i, c->config.flags != nullptr ? c->config.flags : none);
 }
 
 void cluster_start_with(struct cluster *c, size_t i, const char *const *flags)
@@ -549,13 +549,13 @@ void cluster_start_with(struct cluster *c, size_t i, const char *const *flags)
     };
     size_t n = 17;
 
-    if (c->config.heartbeat_ms != NULL) {
+    if (c->config.heartbeat_ms != nullptr) {
         argv[n++] = "--heartbeat-interval";
         argv[n++] = c->config.heartbeat_ms;
         argv[n++] = "--election-timeout";
         argv[n++] = c->config.election_ms;
     }
-    for (; *flags != NULL; flags++) {
+    for (; *flags != nullptr; flags++) {
         ck_assert_uint_lt(n + 1, ARRAY_LENGTH(argv));
         argv[n++] = *flags;
     }
@@ -663,9 +663,9 @@ int run_program(const char *const *argv, uint64_t timeout_ms, char *output,
     status = wait_exit(pid, timeout_ms);
     if (status == -1) {
         kill(pid, SIGKILL);
-        waitpid(pid, NULL, 0);
+        waitpid(pid, nullptr, 0);
     }
-    if (output != NULL) {
+    if (output != nullptr) {
         read_all(fd, output, output_size);
     }
     close(fd);

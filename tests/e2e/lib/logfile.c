@@ -16,7 +16,7 @@ static sqlite3 *open_file(const char *path)
 {
     sqlite3 *db;
 
-    ck_assert_int_eq(sqlite3_open_v2(path, &db, SQLITE_OPEN_READWRITE, NULL),
+    ck_assert_int_eq(sqlite3_open_v2(path, &db, SQLITE_OPEN_READWRITE, nullptr),
                      SQLITE_OK);
     return db;
 }
@@ -25,7 +25,7 @@ static sqlite3_stmt *prepare(sqlite3 *db, const char *sql)
 {
     sqlite3_stmt *st;
 
-    ck_assert_msg(sqlite3_prepare_v2(db, sql, -1, &st, NULL) == SQLITE_OK,
+    ck_assert_msg(sqlite3_prepare_v2(db, sql, -1, &st, nullptr) == SQLITE_OK,
                   "%s: %s", sql, sqlite3_errmsg(db));
     return st;
 }
@@ -110,7 +110,7 @@ static void insert(void *context, const struct logfile_entry *e)
 
 static void run(sqlite3 *db, const char *sql)
 {
-    ck_assert_msg(sqlite3_exec(db, sql, NULL, NULL, NULL) == SQLITE_OK,
+    ck_assert_msg(sqlite3_exec(db, sql, nullptr, nullptr, nullptr) == SQLITE_OK,
                   "%s: %s", sql, sqlite3_errmsg(db));
 }
 

@@ -32,7 +32,7 @@ static void start(struct cluster *c, size_t i, char *list, const char *state,
     const char *flags[16] = {"--initial-cluster", list,
                              "--initial-cluster-state", state};
 
-    for (size_t n = 4; more != NULL && *more != NULL; n++) {
+    for (size_t n = 4; more != nullptr && *more != nullptr; n++) {
         ck_assert_uint_lt(n + 1, ARRAY_LENGTH(flags));
         flags[n] = *more++;
     }
@@ -42,7 +42,7 @@ static void start(struct cluster *c, size_t i, char *list, const char *state,
 
 void member_bootstrap(struct cluster *c, size_t i, size_t n_initial_members)
 {
-    member_bootstrap_with(c, i, n_initial_members, NULL);
+    member_bootstrap_with(c, i, n_initial_members, nullptr);
 }
 
 void member_bootstrap_with(struct cluster *c, size_t i,
@@ -53,7 +53,7 @@ void member_bootstrap_with(struct cluster *c, size_t i,
 
 void member_join(struct cluster *c, size_t i, size_t n)
 {
-    member_join_with(c, i, n, NULL);
+    member_join_with(c, i, n, nullptr);
 }
 
 void member_join_with(struct cluster *c, size_t i, size_t n,
@@ -91,13 +91,13 @@ static void restore(struct cluster *c, size_t i, const char *file,
                           strrchr(cluster_dir(c), '/') + 1,
                           "--name",
                           name,
-                          initial_cluster != NULL ? "--initial-cluster" : NULL,
+                          initial_cluster != nullptr ? "--initial-cluster" : nullptr,
                           initial_cluster,
-                          NULL};
+                          nullptr};
     char output[4096];
     int status = run_program(argv, WAIT_TIMEOUT_MS, output, sizeof(output));
 
-    ck_assert_msg(status == wanted && strstr(output, text) != NULL,
+    ck_assert_msg(status == wanted && strstr(output, text) != nullptr,
                   "status %d: %s", status, output);
     free(name);
     free(peer);
@@ -112,14 +112,14 @@ void member_restore(struct cluster *c, size_t i, const char *file,
 void member_restore_fails(struct cluster *c, size_t i, const char *file,
                           const char *text)
 {
-    restore(c, i, file, NULL, 1, text);
+    restore(c, i, file, nullptr, 1, text);
 }
 
 void member_wipe(struct cluster *c, size_t i)
 {
-    const char *argv[] = {"/bin/rm", "-rf", "--", cluster_data_dir(c, i), NULL};
+    const char *argv[] = {"/bin/rm", "-rf", "--", cluster_data_dir(c, i), nullptr};
 
-    ck_assert_int_eq(run_program(argv, WAIT_TIMEOUT_MS, NULL, 0), 0);
+    ck_assert_int_eq(run_program(argv, WAIT_TIMEOUT_MS, nullptr, 0), 0);
 }
 
 struct answer cluster_ask(struct cluster *c, size_t via, const char *path,
@@ -290,7 +290,7 @@ static bool put_with_short_lease(struct client *client, const char *key)
     bool is_ok;
 
     answer_release(&a);
-    a = client_put(client, key, "", id, NULL);
+    a = client_put(client, key, "", id, nullptr);
     is_ok = a.code == GRPC_OK;
     answer_release(&a);
     return is_ok;

@@ -62,16 +62,16 @@ static void go_to(int space)
 __attribute__((format(printf, 2, 3))) static void
 run_in(int space, const char *format, ...)
 {
-    char words[256], output[512], *save = NULL;
-    const char *argv[32] = {NULL};
+    char words[256], output[512], *save = nullptr;
+    const char *argv[32] = {nullptr};
     size_t n = 0;
     va_list ap;
 
     va_start(ap, format);
     vsnprintf(words, sizeof(words), format, ap);
     va_end(ap);
-    for (char *w = strtok_r(words, " ", &save); w != NULL;
-         w = strtok_r(NULL, " ", &save)) {
+    for (char *w = strtok_r(words, " ", &save); w != nullptr;
+         w = strtok_r(nullptr, " ", &save)) {
         ck_assert_uint_lt(n + 1, 32);
         argv[n++] = w;
     }

@@ -25,7 +25,7 @@ uint64_t program_seed(void)
     const char *given = getenv("SEED");
 
     if (seed == 0) {
-        seed = given != NULL ? strtoull(given, NULL, 0) : random_u64() >> 32;
+        seed = given != nullptr ? strtoull(given, nullptr, 0) : random_u64() >> 32;
         seed |= 1; /* never 0 */
         printf("SEED=0x%" PRIx64 "\n", seed);
     }
@@ -82,14 +82,14 @@ static void show_end(const char *path)
     FILE *f = fopen(path, "r");
     char line[1024];
 
-    if (f == NULL) {
+    if (f == nullptr) {
         return;
     }
     printf("---- end of %s\n", path);
     if (fseek(f, -LOG_TAIL_BYTES, SEEK_END) == 0) {
         (void)!fgets(line, sizeof(line), f); /* the rest of a line */
     }
-    while (fgets(line, sizeof(line), f) != NULL) {
+    while (fgets(line, sizeof(line), f) != nullptr) {
         fputs(line, stdout);
     }
     fclose(f);
@@ -105,7 +105,7 @@ static void show_watched(void)
             continue;
         }
         snprintf(pattern, sizeof(pattern), "%s/*.log", watched[i]);
-        if (glob(pattern, 0, NULL, &logs) == 0) {
+        if (glob(pattern, 0, nullptr, &logs) == 0) {
             for (size_t j = 0; j < logs.gl_pathc; j++) {
                 show_end(logs.gl_pathv[j]);
             }
@@ -119,9 +119,9 @@ int program_run(void (*setup)(void), void (*teardown)(void))
 {
     int status;
 
-    setvbuf(stdout, NULL, _IOLBF, 0);
+    setvbuf(stdout, nullptr, _IOLBF, 0);
     signal(SIGPIPE, SIG_IGN);
-    watched = mmap(NULL, WATCHED_MAX * sizeof(*watched), PROT_READ | PROT_WRITE,
+    watched = mmap(nullptr, WATCHED_MAX * sizeof(*watched), PROT_READ | PROT_WRITE,
                    MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     ASSERT(watched != MAP_FAILED);
     (void)program_seed(); /* printed before anything happens */

@@ -26,7 +26,7 @@ static uint64_t checksum(const char *table, const uint64_t *numbers, size_t n,
         words[i] = htole64(numbers[i]);
     }
     words[n] = htole64(size);
-    hash = XXH3_64bits_withSeed(words, 8 * (n + (text != NULL)), hash);
+    hash = XXH3_64bits_withSeed(words, 8 * (n + (text != nullptr)), hash);
     return size > 0 ? XXH3_64bits_withSeed(text, size, hash) : hash;
 }
 
@@ -37,7 +37,7 @@ static uint64_t number(sqlite3_stmt *q, int column)
 
 static uint64_t hex(sqlite3_stmt *q, int column)
 {
-    return strtoull((const char *)sqlite3_column_text(q, column), NULL, 16);
+    return strtoull((const char *)sqlite3_column_text(q, column), nullptr, 16);
 }
 
 static int64_t state_checksum(sqlite3 *db)
@@ -50,7 +50,7 @@ static int64_t state_checksum(sqlite3 *db)
     uint64_t raft[3], state[8];
     sqlite3_stmt *q;
 
-    ck_assert_int_eq(sqlite3_prepare_v2(db, sql, -1, &q, NULL), SQLITE_OK);
+    ck_assert_int_eq(sqlite3_prepare_v2(db, sql, -1, &q, nullptr), SQLITE_OK);
     ck_assert_int_eq(sqlite3_step(q), SQLITE_ROW);
     for (int i = 0; i < 7; i++) {
         state[i] = i == 2 || i == 4 ? hex(q, i) : number(q, i);
@@ -61,12 +61,12 @@ static int64_t state_checksum(sqlite3 *db)
     state[7] = checksum("raft", raft, 3, sqlite3_column_blob(q, 10),
                         (size_t)sqlite3_column_bytes(q, 10));
     ck_assert_int_eq(sqlite3_finalize(q), SQLITE_OK);
-    return (int64_t)checksum("state", state, 8, NULL, 0);
+    return (int64_t)checksum("state", state, 8, nullptr, 0);
 }
 
 static void run(sqlite3 *db, const char *sql)
 {
-    ck_assert_msg(sqlite3_exec(db, sql, NULL, NULL, NULL) == SQLITE_OK,
+    ck_assert_msg(sqlite3_exec(db, sql, nullptr, nullptr, nullptr) == SQLITE_OK,
                   "%s: %s", sql, sqlite3_errmsg(db));
 }
 

@@ -19,7 +19,7 @@ void step_put(struct cluster *c, size_t i, const char *key, const char *value)
 {
     struct client *client = step_connect(c, i);
 
-    step_succeeds(client_put(client, key, value, 0, NULL));
+    step_succeeds(client_put(client, key, value, 0, nullptr));
     client_free(client);
 }
 
@@ -32,7 +32,7 @@ void step_put_with_retries(struct cluster *c, size_t i, const char *key,
     for (;;) {
         struct client *client = step_connect(c, i);
 
-        a = client_put(client, key, value, 0, NULL);
+        a = client_put(client, key, value, 0, nullptr);
         client_free(client);
         if (a.code != GRPC_UNAVAILABLE || clock_ms() >= deadline_ms) {
             break;
@@ -46,8 +46,8 @@ void step_put_with_retries(struct cluster *c, size_t i, const char *key,
 void step_assert_answer(struct answer a, const char *value)
 {
     ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
-    ck_assert_uint_eq(a.range->n_kvs, value != NULL);
-    if (value != NULL) {
+    ck_assert_uint_eq(a.range->n_kvs, value != nullptr);
+    if (value != nullptr) {
         ck_assert_uint_eq(a.range->kvs[0]->value.len, strlen(value));
         ck_assert_mem_eq(a.range->kvs[0]->value.data, value, strlen(value));
     }
@@ -62,7 +62,7 @@ void step_assert_value(struct cluster *c, size_t i, const char *key,
     struct answer a = client_get(client, key, revision, false);
 
     /* A new voter may apply its promotion later than the other members. */
-    while (a.code != GRPC_OK && strstr(a.text, "for learner") != NULL &&
+    while (a.code != GRPC_OK && strstr(a.text, "for learner") != nullptr &&
            clock_ms() < deadline_ms) {
         answer_release(&a);
         short_sleep();
@@ -98,8 +98,8 @@ size_t step_count_in_log(struct cluster *c, size_t i, const char *text)
     size_t n = 0;
 
     ck_assert_ptr_nonnull(f);
-    while (fgets(line, sizeof(line), f) != NULL) {
-        n += strstr(line, text) != NULL;
+    while (fgets(line, sizeof(line), f) != nullptr) {
+        n += strstr(line, text) != nullptr;
     }
     ck_assert_int_eq(fclose(f), 0);
     return n;

@@ -28,7 +28,7 @@ static void set_up(size_t members)
         .n = members, .heartbeat_ms = "40", .election_ms = "400"});
     cluster_settle(cluster);
     client = step_connect(cluster, 0);
-    step_succeeds(client_put(client, "before", "kept", 0, NULL));
+    step_succeeds(client_put(client, "before", "kept", 0, nullptr));
 }
 
 static void set_up_one(void)
@@ -43,7 +43,7 @@ static void set_up_three(void)
 
 static void assert_serves(struct client *c)
 {
-    struct answer a = client_put(c, "after", "served", 0, NULL);
+    struct answer a = client_put(c, "after", "served", 0, nullptr);
 
     ck_assert_msg(a.code == GRPC_OK, "another client: %s", a.text);
     answer_release(&a);
@@ -137,15 +137,15 @@ static void assert_fails(struct answer *a, enum status st)
 
 TEST(invalid_arguments_return_the_error)
 {
-    struct answer a = client_put(client, "", "value", 0, NULL);
+    struct answer a = client_put(client, "", "value", 0, nullptr);
     char *large = mem_alloc(1572864 + 2, 1);
 
     assert_fails(&a, ST_EMPTY_KEY);
     a = client_get(client, "", 0, false);
     assert_fails(&a, ST_EMPTY_KEY);
-    a = client_delete(client, "", NULL);
+    a = client_delete(client, "", nullptr);
     assert_fails(&a, ST_EMPTY_KEY);
-    a = client_put(client, "k", "value", 4711, NULL);
+    a = client_put(client, "k", "value", 4711, nullptr);
     assert_fails(&a, ST_LEASE_NOT_FOUND);
     a = client_lease_revoke(client, 4711);
     assert_fails(&a, ST_LEASE_NOT_FOUND);
@@ -162,7 +162,7 @@ TEST(invalid_arguments_return_the_error)
     a = client_get(client, "k", 1000000, false);
     assert_fails(&a, ST_FUTURE_REVISION);
     memset(large, 'v', 1572864 + 1);
-    a = client_put(client, "k", large, 0, NULL);
+    a = client_put(client, "k", large, 0, nullptr);
     assert_fails(&a, ST_REQUEST_TOO_LARGE);
     a = client_acquire(client, &(struct lock_request){.name = "", .ttl_s = 5});
     assert_fails(&a, ST_INVALID_LOCK_NAME);
@@ -180,7 +180,7 @@ TEST(message_above_2_mib_is_rejected_by_the_transport)
     struct answer a;
 
     memset(value, 'v', sizeof(value) - 1);
-    a = client_put(client, "k", value, 0, NULL);
+    a = client_put(client, "k", value, 0, nullptr);
     ck_assert_int_eq(a.code, GRPC_RESOURCE_EXHAUSTED);
     ck_assert_ptr_nonnull(strstr(a.text, " vs. 2097152)"));
 }
@@ -245,10 +245,10 @@ static void send_as_leader(const struct bad_peer *s, Pawl__Peer__V1__Hello *h,
     }
     if (s->forward) {
         call_start(call, c, "/pawl.peer.v1.Peer/Forward", &forward.base,
-                   &pawl__peer__v1__forward_reply__descriptor, NULL, 0);
+                   &pawl__peer__v1__forward_reply__descriptor, nullptr, 0);
     } else {
         call_start(call, c, "/pawl.peer.v1.Peer/Raft", &batch.base,
-                   &pawl__peer__v1__hello__descriptor, NULL, 0);
+                   &pawl__peer__v1__hello__descriptor, nullptr, 0);
     }
 }
 

@@ -34,9 +34,9 @@ static void setup(void)
     cluster = cluster_up(&(struct cluster_config){.n = 1});
     /* The sanitizer is slow, and reserves terabytes of address space. */
     if (!HAS_ADDRESS_SANITIZER) {
-        ck_assert(prlimit(cluster_pid(cluster, 0), RLIMIT_CPU, &cpu, NULL) ==
+        ck_assert(prlimit(cluster_pid(cluster, 0), RLIMIT_CPU, &cpu, nullptr) ==
                   0);
-        ck_assert(prlimit(cluster_pid(cluster, 0), RLIMIT_DATA, &data, NULL) ==
+        ck_assert(prlimit(cluster_pid(cluster, 0), RLIMIT_DATA, &data, nullptr) ==
                   0);
     }
     client = step_connect(cluster, 0);
@@ -89,12 +89,12 @@ TEST(many_gets_of_a_large_value_are_stopped_at_the_limit)
     Etcdserverpb__RequestOp op = ETCDSERVERPB__REQUEST_OP__INIT;
     struct answer a;
 
-    expect(GRPC_OK, client_put(client, "k", large, 0, NULL));
+    expect(GRPC_OK, client_put(client, "k", large, 0, nullptr));
     get.key = text_bytes("k");
     op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE;
     op.request_range = &get;
     a = call_many_times(&op);
-    ck_assert_msg(strstr(a.text, "the response needs") != NULL, "%s", a.text);
+    ck_assert_msg(strstr(a.text, "the response needs") != nullptr, "%s", a.text);
 }
 
 TEST(read_that_compares_many_keys_goes_through_the_log)
@@ -107,7 +107,7 @@ TEST(read_that_compares_many_keys_goes_through_the_log)
     for (int i = 0; i < KEYS; i++) {
         const char key[] = {(char)('a' + i), '\0'};
 
-        expect(GRPC_OK, client_put(client, key, "", 0, NULL));
+        expect(GRPC_OK, client_put(client, key, "", 0, nullptr));
     }
     all.target = ETCDSERVERPB__COMPARE__COMPARE_TARGET__VALUE;
     all.key = text_bytes("a");
@@ -137,9 +137,9 @@ TEST(key_of_slashes_is_put_while_a_lock_has_a_waiter)
 
     expect(GRPC_OK, client_acquire(client, &lock));
     call_acquire(&waiter, client, &lock);
-    expect(GRPC_OK, client_put(client, "after the waiter", "", 0, NULL));
+    expect(GRPC_OK, client_put(client, "after the waiter", "", 0, nullptr));
     large[KV_KEY_BYTES_MAX] = '\0';
-    expect(GRPC_OK, client_put(client, large, "", 0, NULL));
+    expect(GRPC_OK, client_put(client, large, "", 0, nullptr));
     call_cancel(&waiter);
 }
 
@@ -176,7 +176,7 @@ TEST(many_progress_requests_for_many_watches_get_their_responses)
     for (size_t i = 0; i < REQUESTS; i++) {
         rpc_call_send(stream.rpc, &rq.base);
     }
-    wait_until(n == WATCHES + REQUESTS || stream.rpc == NULL,
+    wait_until(n == WATCHES + REQUESTS || stream.rpc == nullptr,
                client_turn(client, 10));
     ck_assert_uint_eq(n, WATCHES + REQUESTS);
     call_cancel(&stream);
@@ -224,7 +224,7 @@ TEST(delete_of_many_keys_in_many_watched_ranges_is_sent)
 
     for (int i = 0; i < KEYS; i++) {
         snprintf(key, sizeof(key), "k%03d", i);
-        expect(GRPC_OK, client_put(client, key, "", 0, NULL));
+        expect(GRPC_OK, client_put(client, key, "", 0, nullptr));
     }
     stream_open(&stream, client, "/etcdserverpb.Watch/Watch",
                 &etcdserverpb__watch_response__descriptor, count, &n);
@@ -239,11 +239,11 @@ TEST(delete_of_many_keys_in_many_watched_ranges_is_sent)
         create.range_end = all.range_end = text_bytes(key);
         send_create(&stream, &create);
     }
-    wait_until(n == RANGES || stream.rpc == NULL, client_turn(client, 10));
+    wait_until(n == RANGES || stream.rpc == nullptr, client_turn(client, 10));
     expect(GRPC_OK,
            client_call(client, "/etcdserverpb.KV/DeleteRange", &all.base,
                        &etcdserverpb__delete_range_response__descriptor));
-    wait_until(n > RANGES || stream.rpc == NULL, client_turn(client, 10));
+    wait_until(n > RANGES || stream.rpc == nullptr, client_turn(client, 10));
     ck_assert_uint_eq(n, RANGES + 1);
     call_cancel(&stream);
 }
@@ -254,7 +254,7 @@ static void observe(struct call *call, const char *name)
 
     rq.name = text_bytes(name);
     call_start(call, client, "/v3electionpb.Election/Observe", &rq.base,
-               &v3electionpb__leader_response__descriptor, NULL, 0);
+               &v3electionpb__leader_response__descriptor, nullptr, 0);
 }
 
 static void cancel_all(struct call *calls, size_t n)
@@ -274,8 +274,8 @@ TEST(large_value_for_many_observers_stays_within_the_limit)
     }
     expect(GRPC_OK, client_get(client, "after the observers", 0, false));
     other = step_connect(cluster, 0);
-    expect(GRPC_OK, client_put(other, "e/1", large, 0, NULL));
-    expect(GRPC_OK, client_put(other, "after the value", "", 0, NULL));
+    expect(GRPC_OK, client_put(other, "e/1", large, 0, nullptr));
+    expect(GRPC_OK, client_put(other, "after the value", "", 0, nullptr));
     client_free(other);
     cancel_all(calls, ARRAY_LENGTH(calls));
 }
@@ -291,14 +291,14 @@ TEST(many_lists_of_the_keys_of_a_lease_stay_within_the_limit)
     expect(GRPC_OK, client_lease_grant(client, LEASE, 3600));
     for (size_t i = 0; i < KEYS; i++) {
         large[KEY_BYTES - i] = '\0';
-        expect(GRPC_OK, client_put(client, large, "", LEASE, NULL));
+        expect(GRPC_OK, client_put(client, large, "", LEASE, nullptr));
     }
     rq.id = LEASE;
     rq.keys = true;
     for (size_t i = 0; i < ARRAY_LENGTH(calls); i++) {
         call_start(
             &calls[i], client, "/etcdserverpb.Lease/LeaseTimeToLive", &rq.base,
-            &etcdserverpb__lease_time_to_live_response__descriptor, NULL, 0);
+            &etcdserverpb__lease_time_to_live_response__descriptor, nullptr, 0);
     }
     for (size_t i = 0; i < ARRAY_LENGTH(calls); i++) {
         ck_assert(call_wait(&calls[i], WAIT_TIMEOUT_MS));
@@ -334,7 +334,7 @@ TEST(watches_with_ids_that_are_chosen_to_collide_are_created)
             i++;
         }
     }
-    wait_until(n == WATCHES || stream.rpc == NULL, client_turn(client, 10));
+    wait_until(n == WATCHES || stream.rpc == nullptr, client_turn(client, 10));
     ck_assert_uint_eq(n, WATCHES);
     call_cancel(&stream);
 }
@@ -369,7 +369,7 @@ TEST(key_is_put_while_observed_names_are_chosen_to_collide)
     expect(GRPC_OK, client_get(client, "after the observers", 0, false));
     large[KV_KEY_BYTES_MAX] = '\0';
     for (int i = 0; i < 400; i++) {
-        expect(GRPC_OK, client_put(client, large, "", 0, NULL));
+        expect(GRPC_OK, client_put(client, large, "", 0, nullptr));
     }
     cancel_all(calls, ARRAY_LENGTH(calls));
 }
@@ -387,7 +387,7 @@ TEST(many_watches_read_a_large_revision_one_after_the_other)
 
     for (int i = 0; i < KEYS; i++) {
         snprintf(key, sizeof(key), "k%d", i);
-        expect(GRPC_OK, client_put(client, key, large, 0, NULL));
+        expect(GRPC_OK, client_put(client, key, large, 0, nullptr));
     }
     all.key = text_bytes("k");
     all.range_end = text_bytes("l");
@@ -403,9 +403,9 @@ TEST(many_watches_read_a_large_revision_one_after_the_other)
     for (int i = 0; i < WATCHES; i++) {
         send_create(&stream, &create);
     }
-    wait_until(n > WATCHES + 2 * KEYS || stream.rpc == NULL,
+    wait_until(n > WATCHES + 2 * KEYS || stream.rpc == nullptr,
                client_turn(client, 10));
-    ck_assert_msg(stream.rpc != NULL, "%s", stream.answer.text);
+    ck_assert_msg(stream.rpc != nullptr, "%s", stream.answer.text);
     call_cancel(&stream);
 }
 

@@ -65,7 +65,7 @@ static void *write_on(void *context)
 
     while (!atomic_load(&o->stop) && o->n < PUTS_MAX && o->error[0] == '\0') {
         uint64_t start_us = clock_us();
-        struct answer a = client_put(c, "other", "x", 0, NULL);
+        struct answer a = client_put(c, "other", "x", 0, nullptr);
 
         if (a.code != GRPC_OK) {
             o->code = a.code;
@@ -75,13 +75,13 @@ static void *write_on(void *context)
         o->us[o->n++] = (uint32_t)(clock_us() - start_us);
     }
     client_free(c);
-    return NULL;
+    return nullptr;
 }
 
 static void other_start(struct other *o)
 {
     *o = (struct other){.us = mem_alloc(PUTS_MAX, sizeof(o->us[0]))};
-    ck_assert_int_eq(pthread_create(&o->thread, NULL, write_on, o), 0);
+    ck_assert_int_eq(pthread_create(&o->thread, nullptr, write_on, o), 0);
 }
 
 static int compare_us(const void *a, const void *b)
@@ -94,7 +94,7 @@ static int compare_us(const void *a, const void *b)
 static void other_stop(struct other *o)
 {
     atomic_store(&o->stop, true);
-    ck_assert_int_eq(pthread_join(o->thread, NULL), 0);
+    ck_assert_int_eq(pthread_join(o->thread, nullptr), 0);
     assert_ok(o->code, o->error);
     qsort(o->us, o->n, sizeof(o->us[0]), compare_us);
 }
@@ -128,7 +128,7 @@ static void on_close(struct rpc_call *c, enum grpc_code code, const char *text,
     w->closed++;
     if (code != GRPC_OK) {
         w->code = code;
-        snprintf(w->text, sizeof(w->text), "%s", text != NULL ? text : "");
+        snprintf(w->text, sizeof(w->text), "%s", text != nullptr ? text : "");
     }
 }
 
@@ -175,7 +175,7 @@ static struct rpc_call *work_start(struct rpc_channel *channel, struct work *w,
                                    const ProtobufCMessage *rq)
 {
     struct rpc_call *call =
-        rpc_call_start(channel, w->path, w->response, NULL, 0, 0, &events, w);
+        rpc_call_start(channel, w->path, w->response, nullptr, 0, 0, &events, w);
 
     rpc_call_send(call, rq);
     return call;
@@ -194,9 +194,9 @@ static long peak_memory(bool clear)
     if (clear) {
         fputs("5", f);
     }
-    while (!clear && fgets(line, sizeof(line), f) != NULL) {
+    while (!clear && fgets(line, sizeof(line), f) != nullptr) {
         if (strncmp(line, "VmHWM:", 6) == 0) {
-            kib = strtol(line + 6, NULL, 10);
+            kib = strtol(line + 6, nullptr, 10);
         }
     }
     ck_assert_int_eq(fclose(f), 0);
@@ -263,7 +263,7 @@ static size_t count_piece(const ProtobufCMessage *m)
     const Etcdserverpb__RangeStreamResponse *rs =
         (const Etcdserverpb__RangeStreamResponse *)m;
 
-    return rs->range_response != NULL ? rs->range_response->n_kvs : 0;
+    return rs->range_response != nullptr ? rs->range_response->n_kvs : 0;
 }
 
 static size_t count_deleted(const ProtobufCMessage *m)
@@ -353,7 +353,7 @@ static size_t number_of(const char *variable, size_t otherwise)
 {
     const char *text = getenv(variable);
 
-    return text != NULL ? strtoul(text, NULL, 10) : otherwise;
+    return text != nullptr ? strtoul(text, nullptr, 10) : otherwise;
 }
 
 static void start_cluster(size_t n)
@@ -496,7 +496,7 @@ static size_t put_revisions(size_t n)
     for (; done < n; done += PUTS_AT_A_TIME) {
         for (size_t i = 0; i < PUTS_AT_A_TIME; i++) {
             call_start(&calls[i], c, "/etcdserverpb.KV/Put", &rq.base,
-                       &etcdserverpb__put_response__descriptor, NULL, 0);
+                       &etcdserverpb__put_response__descriptor, nullptr, 0);
         }
         for (size_t i = 0; i < PUTS_AT_A_TIME; i++) {
             ck_assert(call_wait(&calls[i], WAIT_TIMEOUT_MS));
@@ -621,7 +621,7 @@ TEST(each_key_has_a_watch_and_all_are_canceled_at_once)
     value_bytes = 1; /* of the puts below */
     watch.count = note_response;
     connection_open(&c);
-    call = rpc_call_start(c.channel, watch.path, watch.response, NULL, 0, 0,
+    call = rpc_call_start(c.channel, watch.path, watch.response, nullptr, 0, 0,
                           &events, &watch);
     for (size_t i = 0; i < n; i++) {
         create_watch(call, i, i);
@@ -666,7 +666,7 @@ TEST(all_watchers_of_one_key_receive_each_event)
     value_bytes = 100;
     watch.count = note_response;
     connection_open(&c);
-    call = rpc_call_start(c.channel, watch.path, watch.response, NULL, 0,
+    call = rpc_call_start(c.channel, watch.path, watch.response, nullptr, 0,
                           WAIT_TIMEOUT_MS, &events, &watch);
     for (size_t i = 0; i < WATCHERS; i++) {
         create_watch(call, i, 0);
@@ -692,5 +692,5 @@ int main(void)
 {
     n_keys = number_of("KEYS", 20000);
     value_bytes = number_of("VALUE_BYTES", 1000);
-    return program_run(NULL, teardown);
+    return program_run(nullptr, teardown);
 }

@@ -28,7 +28,7 @@ static unsigned long resident_kb(size_t i)
              (int)cluster_pid(cluster, i));
     f = fopen(path, "r");
     ck_assert_ptr_nonnull(f);
-    while (fgets(line, sizeof(line), f) != NULL) {
+    while (fgets(line, sizeof(line), f) != nullptr) {
         (void)sscanf(line, "VmRSS: %lu", &kb);
     }
     fclose(f);
@@ -101,7 +101,7 @@ static void start_grant(struct call *call, struct client *client, int64_t i,
     rq.ttl = (int64_t)(end_ms - clock_boot_ms()) / 1000;
     rq.ttl = rq.ttl > 1 ? rq.ttl : 1;
     call_start(call, client, "/etcdserverpb.Lease/LeaseGrant", &rq.base,
-               &etcdserverpb__lease_grant_response__descriptor, NULL, 0);
+               &etcdserverpb__lease_grant_response__descriptor, nullptr, 0);
 }
 
 static size_t count_leases(struct client *client)
@@ -134,7 +134,7 @@ static void add_latency(struct latencies *l, uint64_t start_us, struct answer a)
 
     ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
     answer_release(&a);
-    if (l->us == NULL) {
+    if (l->us == nullptr) {
         l->us = mem_alloc(LATENCIES_MAX, sizeof(*l->us));
     }
     if (l->n < LATENCIES_MAX) {
@@ -146,7 +146,7 @@ static void put_and_get(struct client *client, struct latencies *l)
 {
     uint64_t start_us = clock_us();
 
-    add_latency(l, start_us, client_put(client, "other", "v", 0, NULL));
+    add_latency(l, start_us, client_put(client, "other", "v", 0, nullptr));
     start_us = clock_us();
     add_latency(l, start_us, client_get(client, "other", 0, false));
 }
@@ -181,7 +181,7 @@ static size_t start_cluster(void)
     const char *members = getenv("MEMBERS");
 
     cluster = cluster_up(&(struct cluster_config){
-        .n = members != NULL ? strtoul(members, NULL, 10) : 3});
+        .n = members != nullptr ? strtoul(members, nullptr, 10) : 3});
     return cluster_leader(cluster);
 }
 
@@ -208,7 +208,7 @@ static void write_until_they_are_gone(struct client *client,
 TEST(I13_many_leases_that_expire_at_once_cause_no_election, .tags = "many")
 {
     const char *leases = getenv("LEASES");
-    int64_t n = leases != NULL ? strtoll(leases, NULL, 10) : 10000;
+    int64_t n = leases != nullptr ? strtoll(leases, nullptr, 10) : 10000;
     uint64_t waited_ms, start_ms, end_ms;
     struct client *client, *list;
     struct member_status before;
@@ -255,7 +255,7 @@ static void start_put(struct call *call, struct client *client, int64_t i,
     rq.key = (ProtobufCBinaryData){strlen(key), (uint8_t *)key};
     rq.lease = 7;
     call_start(call, client, "/etcdserverpb.KV/Put", &rq.base,
-               &etcdserverpb__put_response__descriptor, NULL, 0);
+               &etcdserverpb__put_response__descriptor, nullptr, 0);
 }
 
 /* KEYS=150000 for more. Other writes wait for the revoke, and heartbeats do
@@ -263,7 +263,7 @@ static void start_put(struct call *call, struct client *client, int64_t i,
 TEST(end_of_a_lease_with_many_keys_causes_no_election, .tags = "many")
 {
     const char *keys = getenv("KEYS");
-    int64_t n = keys != NULL ? strtoll(keys, NULL, 10) : 5000;
+    int64_t n = keys != nullptr ? strtoll(keys, nullptr, 10) : 5000;
     Etcdserverpb__LeaseRevokeRequest rq =
         ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
     struct latencies before = {}, meanwhile = {};
@@ -287,7 +287,7 @@ TEST(end_of_a_lease_with_many_keys_causes_no_election, .tags = "many")
     rq.id = 7;
     start_ms = clock_boot_ms();
     call_start(&revoke, owner, "/etcdserverpb.Lease/LeaseRevoke", &rq.base,
-               &etcdserverpb__lease_revoke_response__descriptor, NULL, 0);
+               &etcdserverpb__lease_revoke_response__descriptor, nullptr, 0);
     do {
         put_and_get(other, &meanwhile);
     } while (!call_wait(&revoke, 0));
@@ -322,7 +322,7 @@ static void start_writes(struct call *writes, struct client *writer)
         rq.key = (ProtobufCBinaryData){sizeof(key), key};
         rq.value = (ProtobufCBinaryData){VALUE_BYTES, value};
         call_start(&writes[i], writer, "/etcdserverpb.KV/Put", &rq.base,
-                   &etcdserverpb__put_response__descriptor, NULL, 0);
+                   &etcdserverpb__put_response__descriptor, nullptr, 0);
     }
     ck_assert(call_wait(&writes[0], WAIT_TIMEOUT_MS)); /* they are under way */
 }
@@ -369,5 +369,5 @@ TEST(I13_keepalive_overtakes_writes, .runs = 2)
 
 int main(void)
 {
-    return program_run(NULL, NULL);
+    return program_run(nullptr, nullptr);
 }

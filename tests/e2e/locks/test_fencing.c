@@ -244,7 +244,7 @@ TEST(I7_waiter_with_an_expired_lease_fails_and_leaves_the_queue)
         step_succeeds(client_lease_grant(clients[1], 6, 1));
         start_waiting(&call, clients[1], 6, 0);
         ck_assert(call_wait(&call, WAIT_TIMEOUT_MS));
-    } while (strstr(call.answer.text, status_text(ST_LEASE_NOT_FOUND)) != NULL);
+    } while (strstr(call.answer.text, status_text(ST_LEASE_NOT_FOUND)) != nullptr);
     assert_failed(&call.answer, ST_LOCK_LOST);
     wait_for_waiters(0);
     ck_assert(release(clients[0], &holder));
@@ -264,7 +264,7 @@ TEST(I7_suspended_member_does_not_grant_a_lock_that_passed_on)
                    short_sleep());
     } while (call_wait(&waiter, 0) &&
              strstr(waiter.answer.text, status_text(ST_LEASE_NOT_FOUND)) !=
-                 NULL);
+                 nullptr);
     cluster_pause(cluster, sleeper);
     ck_assert(release(clients[leader], &holder));
     next = acquire(clients[leader], 7, LONG_TTL_S);

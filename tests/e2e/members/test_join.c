@@ -14,7 +14,7 @@
 #include "tests/e2e/lib/steps.h"
 
 static const char heartbeat_ms[] = "30", election_ms[] = "300";
-static const char *const flags[] = {"--snapshot-catchup-entries", "50", NULL};
+static const char *const flags[] = {"--snapshot-catchup-entries", "50", nullptr};
 
 #define VALUE_BYTES ((size_t)8 << 10)
 #define KEYS 400
@@ -39,12 +39,12 @@ static struct cluster *up(size_t n, size_t n_initial_members,
 static void put_one(struct client *client, const char *key, const char *value)
 {
     uint64_t deadline_ms = clock_ms() + WAIT_TIMEOUT_MS;
-    struct answer a = client_put(client, key, value, 0, NULL);
+    struct answer a = client_put(client, key, value, 0, nullptr);
 
     while (a.code == GRPC_UNAVAILABLE && clock_ms() < deadline_ms) {
         answer_release(&a); /* it may be starting, and the value is the same */
         short_sleep();
-        a = client_put(client, key, value, 0, NULL);
+        a = client_put(client, key, value, 0, nullptr);
     }
     ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
     answer_release(&a);
@@ -184,7 +184,7 @@ static unsigned put_for(struct cluster *c, uint64_t moment_ms)
 
         snprintf(key, sizeof(key), "early/%05u", n);
         client_set_timeout(client, 50);
-        a = client_put(client, key, "", 0, NULL);
+        a = client_put(client, key, "", 0, nullptr);
         n += a.code == GRPC_OK;
         if (n == 1 && a.code == GRPC_OK) {
             end_ms = clock_ms() + moment_ms;
@@ -252,7 +252,7 @@ TEST(F06_initial_member_wiped_after_its_first_start_rejoins, .runs = 6)
     if (_i < 2) {
         struct timespec moment = {.tv_nsec = (long)moment_ms * 1000000};
 
-        nanosleep(&moment, NULL); /* the time of the wipe is the test's input */
+        nanosleep(&moment, nullptr); /* the time of the wipe is the test's input */
     }
     n = _i < 2 ? 0 : put_for(c, moment_ms);
     (void)cluster_status(c, victim, &s); /* 0 if it does not answer yet */
@@ -278,5 +278,5 @@ TEST(F06_initial_member_wiped_after_its_first_start_rejoins, .runs = 6)
 
 int main(void)
 {
-    return program_run(NULL, NULL);
+    return program_run(nullptr, nullptr);
 }

@@ -349,7 +349,7 @@ TEST(A16_learner_serves_serializable_reads_only)
     assert_rejected(client_get(client, "first", 0, false),
                     GRPC_FAILED_PRECONDITION,
                     "etcdserver: rpc not supported for learner");
-    assert_rejected(client_put(client, "k", "v", 0, NULL),
+    assert_rejected(client_put(client, "k", "v", 0, nullptr),
                     GRPC_FAILED_PRECONDITION,
                     "etcdserver: rpc not supported for learner");
     assert_rejected(client_lease_grant(client, 0, 10), GRPC_FAILED_PRECONDITION,
@@ -377,7 +377,7 @@ TEST(C11_member_changes_its_address)
                            url,
                            "--initial-cluster-state",
                            "existing",
-                           NULL};
+                           nullptr};
     uint64_t id = member_id(c, 2);
     struct answer a;
 
@@ -422,7 +422,7 @@ TEST(C11_all_members_change_their_addresses_at_once)
                                urls[i],
                                "--initial-cluster-state",
                                "existing",
-                               NULL};
+                               nullptr};
 
         cluster_start_with(c, i, flags);
         free(urls[i]);
@@ -439,12 +439,12 @@ TEST(C11_all_members_change_their_addresses_at_once)
 TEST(C11_snapshot_is_sent_to_the_new_address)
 {
     static const char *const brief[] = {"--snapshot-catchup-entries", "10",
-                                        "--log-level", "debug", NULL};
+                                        "--log-level", "debug", nullptr};
     struct cluster *c = new_cluster(3);
     char *address = free_address();
     char *url = mem_printf("http://%s", address);
     const char *flags[] = {"--listen-peer-urls", url,
-                           "--initial-advertise-peer-urls", url, NULL};
+                           "--initial-advertise-peer-urls", url, nullptr};
 
     for (size_t i = 0; i < 3; i++) {
         member_bootstrap_with(c, i, 3, brief);
@@ -499,8 +499,8 @@ TEST(initial_flags_count_only_at_the_first_start)
     char *address = free_address();
     char *url = mem_printf("http://%s", address);
     const char *flags[] = {"--initial-cluster-token", "another",
-                           "--initial-advertise-peer-urls", url, NULL};
-    const char *list[] = {"--initial-cluster", "x=http://127.0.0.1:1", NULL};
+                           "--initial-advertise-peer-urls", url, nullptr};
+    const char *list[] = {"--initial-cluster", "x=http://127.0.0.1:1", nullptr};
 
     cluster_kill(c, 1);
     member_bootstrap_with(c, 1, 2, flags);
@@ -521,10 +521,10 @@ TEST(start_with_the_name_of_another_member_is_rejected)
     char *list =
         mem_printf("x=http://%s,m1=http://%s", cluster_peer_address(c, 0),
                    cluster_peer_address(c, 2));
-    const char *taken[] = {"--name", "m1", NULL},
-               *unused[] = {"--name", "x", NULL};
-    const char *forced[] = {"--name", "m1", "--force-new-cluster", NULL};
-    const char *joins[] = {"--name", "m1", "--initial-cluster", list, NULL};
+    const char *taken[] = {"--name", "m1", nullptr},
+               *unused[] = {"--name", "x", nullptr};
+    const char *forced[] = {"--name", "m1", "--force-new-cluster", nullptr};
+    const char *joins[] = {"--name", "m1", "--initial-cluster", list, nullptr};
 
     (void)member_add(c, 0, 2, true);
     member_join_with(c, 2, 2, joins);
@@ -548,7 +548,7 @@ TEST(name_of_another_member_is_rejected_if_only_the_log_has_it)
 {
     struct cluster *c = members_up(2, 2);
     char *state = mem_printf("%s/state.db", cluster_member_dir(c, 1));
-    const char *taken[] = {"--name", "m1", NULL};
+    const char *taken[] = {"--name", "m1", nullptr};
 
     cluster_stop(c, 1);
     ck_assert_int_eq(unlink(state), 0);
@@ -618,7 +618,7 @@ TEST(J08_member_starts_with_force_new_cluster)
     struct cluster *c = members_up(4, 3);
     char *initial_cluster = members_list(c, 3, 0);
     const char *flags[] = {"--initial-cluster", initial_cluster,
-                           "--force-new-cluster", NULL};
+                           "--force-new-cluster", nullptr};
     uint64_t learner = member_add(c, 0, 3, true);
 
     step_put_with_retries(c, 0, "k", "v");
@@ -649,5 +649,5 @@ TEST(J08_member_starts_with_force_new_cluster)
 
 int main(void)
 {
-    return program_run(NULL, NULL);
+    return program_run(nullptr, nullptr);
 }

@@ -87,7 +87,7 @@ static struct result send_request(const char *address, struct tls *tls,
         .address = address,
         .tls = tls,
         /* In clear text the server never answers. */
-        .connect_timeout_ms = tls != NULL ? WAIT_TIMEOUT_MS : 1000};
+        .connect_timeout_ms = tls != nullptr ? WAIT_TIMEOUT_MS : 1000};
     struct result r = {};
     struct rpc_channel *channel;
     struct rpc_call *call;
@@ -95,12 +95,12 @@ static struct result send_request(const char *address, struct tls *tls,
     rpc_limits_defaults(&config.limits);
     channel = rpc_channel_new(loop, &config);
     call = rpc_call_start(channel, path,
-                          strstr(path, "Identify") != NULL
+                          strstr(path, "Identify") != nullptr
                               ? &pawl__peer__v1__identify_response__descriptor
                               : &pawl__peer__v1__hello__descriptor,
-                          NULL, 0, WAIT_TIMEOUT_MS, &events, &r);
+                          nullptr, 0, WAIT_TIMEOUT_MS, &events, &r);
     rpc_call_send(call, m);
-    if (strstr(path, "Identify") != NULL || strstr(path, "Fetch") != NULL) {
+    if (strstr(path, "Identify") != nullptr || strstr(path, "Fetch") != nullptr) {
         rpc_call_half_close(call);
     }
     while (!r.is_over && !r.answered) {
@@ -154,7 +154,7 @@ static void impersonate(const char *address, const struct ids *ids,
     assert_rejected(
         send_request(address, own_key, PEER "Snapshot", &chunk.base), expected);
     /* In clear text, nothing is read. */
-    ck_assert_int_eq(send_request(address, NULL, PEER "Raft", &batch.base).code,
+    ck_assert_int_eq(send_request(address, nullptr, PEER "Raft", &batch.base).code,
                      GRPC_UNAVAILABLE);
 }
 
@@ -204,7 +204,7 @@ static void occupy(const char *address, uint64_t caller)
     server = rpc_server_new(loop, &limits);
     rpc_server_use_tls(server, own_key);
     rpc_server_add(server, &method, 1, &i);
-    ck_assert_int_eq(rpc_server_listen(server, address, NULL), 0);
+    ck_assert_int_eq(rpc_server_listen(server, address, nullptr), 0);
     while (i.n_calls < 2) { /* the second call follows the end of the first */
         rpc_loop_flush(loop);
         event_base_loop(base, EVLOOP_ONCE);
@@ -221,13 +221,13 @@ static void setup(void)
                                          .valid_s = 3600};
     struct tls_config config = {.check = TLS_CHECK_KEY};
     struct cert cert;
-    char *error = NULL;
+    char *error = nullptr;
 
-    ck_assert_msg(cert_create(&request, NULL, &cert, &error), "%s", error);
+    ck_assert_msg(cert_create(&request, nullptr, &cert, &error), "%s", error);
     config.cert = cert.certificate;
     config.key = cert.key;
     own_key = tls_context_new(&config, &error);
-    ck_assert_msg(own_key != NULL, "%s", error);
+    ck_assert_msg(own_key != nullptr, "%s", error);
     cert_release(&cert);
     base = event_base_new();
     loop = rpc_loop_new(base);
@@ -351,7 +351,7 @@ static enum status call_as_member(struct cluster *c, uint64_t cluster,
 TEST(F06_outsider_stops_only_an_initial_member_without_data)
 {
     /* With these flags, the member waits for longer than the test runs. */
-    static const char *const slow[] = {"--election-timeout", "50000", NULL};
+    static const char *const slow[] = {"--election-timeout", "50000", nullptr};
     struct network *net = network_new(1);
     struct cluster *c =
         cluster_new(&(struct cluster_config){.n = 1, .network = net});

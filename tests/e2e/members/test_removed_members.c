@@ -105,7 +105,7 @@ static void join_unreachable(struct cluster *c, size_t i)
 {
     char *elsewhere = free_address();
     char *url = mem_printf("http://%s", elsewhere);
-    const char *flags[] = {"--listen-peer-urls", url, NULL};
+    const char *flags[] = {"--listen-peer-urls", url, nullptr};
 
     member_join_with(c, i, 1, flags);
     free(url);
@@ -186,7 +186,7 @@ TEST(C11_forced_new_cluster_does_not_stop_the_quorum)
     struct cluster *c = members_up(3, 3);
     char *initial_cluster = members_list(c, 3, 0);
     const char *flags[] = {"--initial-cluster", initial_cluster,
-                           "--force-new-cluster", NULL};
+                           "--force-new-cluster", nullptr};
 
     cluster_kill(c, 2);
     cluster_start_with(c, 2, flags);
@@ -207,5 +207,5 @@ TEST(C11_forced_new_cluster_does_not_stop_the_quorum)
 
 int main(void)
 {
-    return program_run(NULL, NULL);
+    return program_run(nullptr, nullptr);
 }

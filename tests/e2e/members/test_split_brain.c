@@ -29,14 +29,14 @@ static void begin(size_t n, bool has_secret)
     ck_assert_ptr_nonnull(f);
     fprintf(f, "%032d\n", 0);
     fclose(f);
-    flags[0] = has_secret ? "--cluster-secret-file" : NULL;
+    flags[0] = has_secret ? "--cluster-secret-file" : nullptr;
     flags[1] = path;
 }
 
 static bool try_put(size_t i)
 {
     struct client *client = client_new(cluster_address(c, i));
-    struct answer a = client_put(client, "k", "v", 0, NULL);
+    struct answer a = client_put(client, "k", "v", 0, nullptr);
     bool is_ok = a.code == GRPC_OK;
 
     answer_release(&a);
@@ -194,9 +194,9 @@ TEST(F06_directories_that_return_are_not_stopped_by_the_new_cluster, .runs = 2)
 
 static void copy_directory(const char *from, const char *to)
 {
-    const char *argv[] = {"/bin/cp", "-a", "--", from, to, NULL};
+    const char *argv[] = {"/bin/cp", "-a", "--", from, to, nullptr};
 
-    ck_assert_int_eq(run_program(argv, WAIT_TIMEOUT_MS, NULL, 0), 0);
+    ck_assert_int_eq(run_program(argv, WAIT_TIMEOUT_MS, nullptr, 0), 0);
 }
 
 static void take_image(size_t i)
@@ -290,7 +290,7 @@ TEST(F06_image_with_a_key_but_no_log_joins_under_a_new_id)
  */
 TEST(J08_forced_member_is_not_stopped_by_its_old_cluster)
 {
-    const char *forced[] = {NULL, NULL, "--force-new-cluster", NULL};
+    const char *forced[] = {nullptr, nullptr, "--force-new-cluster", nullptr};
 
     begin(3, true);
     forced[0] = flags[0];
@@ -314,7 +314,7 @@ TEST(J08_forced_member_is_not_stopped_by_its_old_cluster)
  * recovery on a copy. The forced member calls them for a short time. */
 TEST(J08_forced_member_does_not_stop_its_old_cluster)
 {
-    const char *forced[] = {NULL, NULL, "--force-new-cluster", NULL};
+    const char *forced[] = {nullptr, nullptr, "--force-new-cluster", nullptr};
 
     begin(3, true);
     forced[0] = flags[0];
@@ -338,5 +338,5 @@ TEST(J08_forced_member_does_not_stop_its_old_cluster)
 
 int main(void)
 {
-    return program_run(NULL, NULL);
+    return program_run(nullptr, nullptr);
 }

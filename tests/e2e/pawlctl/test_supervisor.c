@@ -98,7 +98,7 @@ static void *start_worker(void *context)
     while (strcmp(j->shape, "thread") == 0) {
         pause();
     }
-    return NULL;
+    return nullptr;
 }
 
 static void *idle(void *context)
@@ -115,19 +115,19 @@ static void be_command(const char *name, const char *shape)
     sigfillset(&j.signals);
     sigdelset(&j.signals, SIGCHLD);
     sigdelset(&j.signals, SIGCONT);
-    sigprocmask(SIG_SETMASK, &j.signals, NULL);
+    sigprocmask(SIG_SETMASK, &j.signals, nullptr);
     if (strcmp(shape, "thread") == 0) {
         /* With many threads, the command often ends during a search of /proc.
          */
         for (int i = 0; i < 200; i++) {
-            pthread_create(&thread, NULL, idle, NULL);
+            pthread_create(&thread, nullptr, idle, nullptr);
         }
-        pthread_create(&thread, NULL, start_worker, &j);
+        pthread_create(&thread, nullptr, start_worker, &j);
     } else {
         start_worker(&j);
     }
     if (strcmp(shape, "daemon") == 0) {
-        wait(NULL);
+        wait(nullptr);
     }
     report_signals(name, "command", &j.signals);
 }
@@ -166,7 +166,7 @@ static void setup(void)
         &(struct pawl_options){.endpoints = cluster_address(cluster, 0),
                                .connect_timeout_ms = (uint32_t)WAIT_TIMEOUT_MS,
                                .call_timeout_ms = (uint32_t)WAIT_TIMEOUT_MS},
-        NULL);
+        nullptr);
     snprintf(name, sizeof(name), "%llx", (unsigned long long)random_u64());
 }
 
@@ -182,8 +182,8 @@ static pid_t fork_as_init(void)
                  (geteuid() != 0 ? CLONE_NEWUSER : 0);
     pid_t pid = (pid_t)syscall(SYS_clone, flags, 0L, 0L, 0L, 0L);
 
-    if (pid == 0 && (mount(NULL, "/", NULL, MS_REC | MS_PRIVATE, NULL) != 0 ||
-                     mount("proc", "/proc", "proc", 0, NULL) != 0)) {
+    if (pid == 0 && (mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr) != 0 ||
+                     mount("proc", "/proc", "proc", 0, nullptr) != 0)) {
         perror("mount");
         _exit(99);
     }
@@ -215,7 +215,7 @@ static void start_ctl(const char *words, bool is_init, int output)
             dup2(output, STDOUT_FILENO);
             dup2(output, STDERR_FILENO);
         }
-        execl("/bin/sh", "sh", "-c", line, NULL);
+        execl("/bin/sh", "sh", "-c", line, nullptr);
         _exit(99);
     }
     ck_assert_msg(ctl > 0, "%s: %s", row, strerror(errno));
@@ -255,7 +255,7 @@ static int64_t put_key(void)
     struct pawl_put_result *r;
     int64_t revision;
 
-    ck_assert_int_eq(pawl_put(p, pawl_text(name), pawl_text("v"), NULL, &r),
+    ck_assert_int_eq(pawl_put(p, pawl_text(name), pawl_text("v"), nullptr, &r),
                      PAWL_OK);
     revision = r->header.revision;
     pawl_free(r);
@@ -270,9 +270,9 @@ static bool check_lock(const char *reason)
 
     ck_assert_int_eq(pawl_lock_check(p, pawl_text(name), 0, &r), PAWL_OK);
     is_held = r->holder_token != 0;
-    if (reason != NULL) {
+    if (reason != nullptr) {
         ck_assert_int_eq(
-            pawl_lock_break(p, r->holder, r->holder_token, reason, NULL),
+            pawl_lock_break(p, r->holder, r->holder_token, reason, nullptr),
             PAWL_OK);
     }
     pawl_free(r);
@@ -302,7 +302,7 @@ static void await_start(struct process *x)
     socklen_t size = sizeof(peer);
 
     await_input(x->fd);
-    x->fd = accept(x->fd, NULL, NULL);
+    x->fd = accept(x->fd, nullptr, nullptr);
     ck_assert_int_eq(getsockopt(x->fd, SOL_SOCKET, SO_PEERCRED, &peer, &size),
                      0);
     x->pid = peer.pid;
@@ -324,7 +324,7 @@ static void assert_gets(const struct process *x, int expected)
 
 static void await_reaped(const struct process *x)
 {
-    wait_until(kill(x->pid, 0) != 0, poll(NULL, 0, 1));
+    wait_until(kill(x->pid, 0) != 0, poll(nullptr, 0, 1));
 }
 
 static pid_t parent_of(const struct process *x)
@@ -337,7 +337,7 @@ static pid_t parent_of(const struct process *x)
     ck_assert_ptr_nonnull(f);
     ck_assert_ptr_nonnull(fgets(text, sizeof(text), f));
     fclose(f);
-    return (pid_t)strtol(strrchr(text, ')') + strlen(") S "), NULL, 10);
+    return (pid_t)strtol(strrchr(text, ')') + strlen(") S "), nullptr, 10);
 }
 
 static const char *const subcommands[] = {"lock", "elect", "watch"};
@@ -370,7 +370,7 @@ static int use_terminal(void)
 {
     int keyboard;
 
-    ck_assert_int_eq(openpty(&keyboard, &ctl_terminal, NULL, NULL, NULL), 0);
+    ck_assert_int_eq(openpty(&keyboard, &ctl_terminal, nullptr, nullptr, nullptr), 0);
     ck_assert_int_eq(fcntl(keyboard, F_SETFD, FD_CLOEXEC), 0);
     return keyboard;
 }
@@ -398,10 +398,10 @@ static void assert_waits_for_worker(bool has_lock, int code)
     await_reaped(&command);
     kill(ctl, SIGWINCH);
     assert_gets(&worker, SIGWINCH);
-    ck_assert_msg(check_lock(NULL) == has_lock, "%s: released too early", row);
+    ck_assert_msg(check_lock(nullptr) == has_lock, "%s: released too early", row);
     close(worker.fd);
     assert_ctl_ends_with(code);
-    ck_assert_msg(!check_lock(NULL), "%s: the lock stays", row);
+    ck_assert_msg(!check_lock(nullptr), "%s: the lock stays", row);
 }
 
 /* The worker is gone before pawlctl ends and releases the lock. */
@@ -409,7 +409,7 @@ static void assert_kills_worker(int code)
 {
     assert_ctl_ends_with(code);
     ck_assert_msg(kill(worker.pid, 0) != 0, "%s: the worker goes on", row);
-    ck_assert_msg(!check_lock(NULL), "%s: the lock stays", row);
+    ck_assert_msg(!check_lock(nullptr), "%s: the lock stays", row);
 }
 
 static void send_signal(int signal, bool has_lock)
@@ -455,7 +455,7 @@ TEST(lock_is_held_until_the_whole_process_tree_has_ended,
         kill(ctl, SIGKILL);
         assert_gets(&worker, 0);
         assert_ctl_ends_with(128 + SIGKILL);
-        ck_assert_msg(check_lock(NULL) == has_lock, "%s", row);
+        ck_assert_msg(check_lock(nullptr) == has_lock, "%s", row);
         break;
     case KILL_SUPERVISOR:
         kill(parent_of(&command), SIGKILL);
@@ -520,7 +520,7 @@ TEST(ctrl_c_reaches_each_process_once, .runs = 20 * ARRAY_LENGTH(shapes),
 
     start_job("lock", shape, false);
     kill(ctl, SIGSTOP);
-    ck_assert_int_eq(waitpid(ctl, NULL, WUNTRACED), ctl);
+    ck_assert_int_eq(waitpid(ctl, nullptr, WUNTRACED), ctl);
     ck_assert_int_eq(write(keyboard, "\x03", 1), 1);
     assert_gets(&command, SIGINT);
     if (is_in_job) {
@@ -558,7 +558,7 @@ static bool finds(const char *search, pid_t pid)
     int status;
 
     if (shell == 0) {
-        execl("/bin/sh", "sh", "-c", line, NULL);
+        execl("/bin/sh", "sh", "-c", line, nullptr);
         _exit(99);
     }
     free(line);
@@ -580,7 +580,7 @@ TEST(search_for_a_holder_spares_its_supervisor, .runs = 2, ONE_CLUSTER)
     }
     kill(-ctl, SIGKILL);
     await_reaped(&worker);
-    ck_assert(check_lock(NULL));
+    ck_assert(check_lock(nullptr));
 }
 
 /* The command succeeds, so watch goes on, and the worker is an orphan. */
@@ -598,7 +598,7 @@ TEST(orphans_are_reaped_as_pid_1, ONE_CLUSTER)
     await_start(&command);
     await_start(&worker);
     close(command.fd);
-    wait_until(parent_of(&worker) == ctl, poll(NULL, 0, 1));
+    wait_until(parent_of(&worker) == ctl, poll(nullptr, 0, 1));
     close(worker.fd);
     await_reaped(&worker);
     kill(ctl, SIGTERM);
@@ -639,19 +639,19 @@ TEST(endless_subcommand_survives_sigusr1_and_ends_on_sigterm_or_sigint,
              (unsigned long long)held->lease);
     ck_assert_int_eq(pawl_put(p, pawl_text(text), pawl_text(""),
                               &(struct pawl_put_options){.lease = held->lease},
-                              NULL),
+                              nullptr),
                      PAWL_OK);
     snprintf(text, sizeof(text), "%llx", (unsigned long long)held->lease);
     pawl_free(held);
     setenv("n", name, 1);
     setenv("l", text, 1);
-    ck_assert_int_eq(openpty(&terminal, &output, NULL, NULL, NULL), 0);
+    ck_assert_int_eq(openpty(&terminal, &output, nullptr, nullptr, nullptr), 0);
     start_ctl(endless[_i / 4].words, is_init, output);
     await_input(terminal);
     kill(ctl, SIGUSR1);
     kill(ctl, signal);
     assert_ctl_ends_with(endless[_i / 4].exits_with_0 ? 0 : 128 + signal);
-    ck_assert_msg(!check_lock(NULL), "%s: the lock stays", row);
+    ck_assert_msg(!check_lock(nullptr), "%s: the lock stays", row);
 }
 
 int main(int argc, char **argv)

@@ -13,8 +13,8 @@ static void count_sync(void)
     static atomic_long n_syncs;
     const char *at = getenv("CRASH_AT_SYNC");
 
-    if (at != NULL &&
-        atomic_fetch_add(&n_syncs, 1) + 1 == strtol(at, NULL, 10)) {
+    if (at != nullptr &&
+        atomic_fetch_add(&n_syncs, 1) + 1 == strtol(at, nullptr, 10)) {
         (void)raise(SIGKILL); /* it does not return */
     }
 }

@@ -20,9 +20,9 @@ typedef int resolve(const char *node, const char *service,
 static void look(char *answer, int size)
 {
     const char *path = getenv(RESOLVER_ENV);
-    FILE *f = path != NULL ? fopen(path, "r") : NULL;
+    FILE *f = path != nullptr ? fopen(path, "r") : nullptr;
 
-    if (f == NULL || fgets(answer, size, f) == NULL) {
+    if (f == nullptr || fgets(answer, size, f) == nullptr) {
         abort();
     }
     fclose(f);
@@ -34,7 +34,7 @@ int getaddrinfo(const char *node, const char *service,
                 const struct addrinfo *hints, struct addrinfo **result)
 {
     resolve *real = (resolve *)(uintptr_t)dlsym(RTLD_NEXT, "getaddrinfo");
-    size_t size = node != NULL ? strlen(node) : 0;
+    size_t size = node != nullptr ? strlen(node) : 0;
     char answer[64], *delay_ms = answer;
 
     if (size < 5 || strcmp(node + size - 5, ".test") != 0 ||
@@ -46,8 +46,8 @@ int getaddrinfo(const char *node, const char *service,
         usleep(10000);
     }
     (void)strsep(&delay_ms, " ");
-    if (delay_ms != NULL) {
-        usleep((useconds_t)strtoul(delay_ms, NULL, 10) * 1000);
+    if (delay_ms != nullptr) {
+        usleep((useconds_t)strtoul(delay_ms, nullptr, 10) * 1000);
     }
     return strcmp(answer, "fail") == 0 ? EAI_AGAIN
                                        : real(answer, service, hints, result);

@@ -21,12 +21,12 @@ static struct slowdisk *disk;
 __attribute__((constructor)) static void attach(void)
 {
     const char *path = getenv(SLOWDISK_ENV);
-    int fd = path != NULL ? open(path, O_RDWR | O_CLOEXEC) : -1;
+    int fd = path != nullptr ? open(path, O_RDWR | O_CLOEXEC) : -1;
 
     if (fd < 0) {
         abort();
     }
-    disk = mmap(NULL, sizeof(*disk), PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+    disk = mmap(nullptr, sizeof(*disk), PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
     close(fd);
     if (disk == MAP_FAILED) {
         abort();
@@ -37,7 +37,7 @@ static void pause_ms(unsigned ms)
 {
     struct timespec ts = {ms / 1000, (long)(ms % 1000) * 1000000};
 
-    nanosleep(&ts, NULL);
+    nanosleep(&ts, nullptr);
 }
 
 static bool is_thread_stalled(void)
@@ -108,14 +108,14 @@ ssize_t pread(int fd, void *buf, size_t nbytes, off_t offset)
     typedef ssize_t reader(int, void *, size_t, off_t);
     reader *real = (reader *)(intptr_t)dlsym(RTLD_NEXT, "pread");
 
-    if (disk != NULL && read_hangs()) {
+    if (disk != nullptr && read_hangs()) {
         atomic_fetch_add(&disk->reads_waiting, 1);
         while (read_hangs()) {
             pause_ms(1);
         }
         atomic_fetch_sub(&disk->reads_waiting, 1);
     }
-    if (disk != NULL && has_bad_byte(fd, nbytes, offset)) {
+    if (disk != nullptr && has_bad_byte(fd, nbytes, offset)) {
         errno = EIO;
         return -1;
     }

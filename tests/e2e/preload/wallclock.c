@@ -18,13 +18,13 @@ static struct wallclock *clock_;
 __attribute__((constructor)) static void attach(void)
 {
     const char *path = getenv(WALLCLOCK_ENV);
-    int fd = path != NULL ? open(path, O_RDWR | O_CLOEXEC) : -1;
+    int fd = path != nullptr ? open(path, O_RDWR | O_CLOEXEC) : -1;
 
     if (fd < 0) {
         abort();
     }
     clock_ =
-        mmap(NULL, sizeof(*clock_), PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+        mmap(nullptr, sizeof(*clock_), PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
     close(fd);
     if (clock_ == MAP_FAILED) {
         abort();
@@ -43,7 +43,7 @@ int clock_gettime(clockid_t id, struct timespec *out)
 {
     int failed = (int)syscall(SYS_clock_gettime, id, out);
 
-    if (failed == 0 && clock_ != NULL &&
+    if (failed == 0 && clock_ != nullptr &&
         (id == CLOCK_REALTIME || id == CLOCK_REALTIME_COARSE)) {
         out->tv_sec += ahead();
     }
@@ -68,7 +68,7 @@ time_t time(time_t *out)
     struct timespec now = {};
 
     (void)clock_gettime(CLOCK_REALTIME, &now);
-    if (out != NULL) {
+    if (out != nullptr) {
         *out = now.tv_sec;
     }
     return now.tv_sec;

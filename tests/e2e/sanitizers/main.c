@@ -32,13 +32,13 @@ int main(int argc, char **argv)
         }
     } else if (strcmp(sanitizer, "undefined") == 0) {
         number = INT_MAX;
-        increment(NULL);
+        increment(nullptr);
     } else if (strcmp(sanitizer, "thread") == 0 &&
-               pthread_create(&thread, NULL, increment, NULL) == 0) {
+               pthread_create(&thread, nullptr, increment, nullptr) == 0) {
         while (number == 0) {
         }
-        increment(NULL);
-        pthread_join(thread, NULL);
+        increment(nullptr);
+        pthread_join(thread, nullptr);
     }
     return EXIT_FAILURE;
 }

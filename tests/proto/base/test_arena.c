@@ -25,7 +25,7 @@ static void teardown(void)
 
 TEST(memory_is_zeroed_aligned_and_disjoint)
 {
-    unsigned char *last = NULL;
+    unsigned char *last = nullptr;
 
     for (size_t size = 0; size < 300; size++) {
         unsigned char *p = arena_alloc(&a, size);
@@ -35,7 +35,7 @@ TEST(memory_is_zeroed_aligned_and_disjoint)
             ck_assert_uint_eq(p[i], 0);
         }
         memset(p, 0xee, size);
-        if (last != NULL && size > 1) {
+        if (last != nullptr && size > 1) {
             ck_assert_uint_eq(last[size - 2], 0xee);
         }
         last = p;
@@ -102,7 +102,7 @@ TEST(strings_are_copied_and_formatted_into_the_arena)
     char *s;
 
     ck_assert(memcmp(arena_copy(&a, "abc", 4), "abc", 4) == 0);
-    ck_assert_ptr_nonnull(arena_copy(&a, NULL, 0));
+    ck_assert_ptr_nonnull(arena_copy(&a, nullptr, 0));
     s = arena_printf(&a, "%s-%d", "x", 42);
     ck_assert_str_eq(s, "x-42");
     s = arena_printf(&a, "%05000d", 7);
@@ -163,7 +163,7 @@ TEST(sanitizer_detects_an_overflow_and_a_use_after_reset)
         void *block;
         size_t block_size;
 
-        (void)__asan_locate_address(p, NULL, 0, &block, &block_size);
+        (void)__asan_locate_address(p, nullptr, 0, &block, &block_size);
         ck_assert_ptr_eq(p + size, (unsigned char *)block + block_size);
         arena_reset(&a);
         ck_assert(__asan_address_is_poisoned(p));

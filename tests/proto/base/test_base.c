@@ -36,7 +36,7 @@ TEST(slice_comparison_includes_zero_bytes)
 
     ck_assert_int_lt(slice_compare(a, b), 0);
     ck_assert(!slice_equal(a, b));
-    ck_assert(slice_equal((struct slice){NULL, 0}, text_of("")));
+    ck_assert(slice_equal((struct slice){nullptr, 0}, text_of("")));
 }
 
 TEST(buffer_is_a_queue_of_bytes)
@@ -68,7 +68,7 @@ TEST(empty_input_may_be_null)
 {
     struct buffer b = {};
 
-    buffer_append(&b, NULL, 0);
+    buffer_append(&b, nullptr, 0);
     buffer_consume(&b, 0);
     ck_assert_uint_eq(b.size, 0);
     buffer_reserve(&b, 1 << 20);
@@ -118,5 +118,5 @@ TEST(random_numbers_differ)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -64,8 +64,8 @@ TEST(each_character_has_its_value_in_base64_or_is_rejected, .runs = 4)
 
         text[_i] = (char)c;
         ck_assert(base64_decode(raw, &n, slice_of_text(text)) ==
-                  (digit != NULL || c == '\n' || c == '\r'));
-        if (digit != NULL) {
+                  (digit != nullptr || c == '\n' || c == '\r'));
+        if (digit != nullptr) {
             text[_i] = *digit;
             ck_assert_uint_eq(base64_encode(again, raw, n), 8);
             ck_assert_str_eq(again, text);
@@ -99,5 +99,5 @@ TEST(malformed_base64_is_rejected, .runs = 15)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -94,5 +94,5 @@ TEST(budget_includes_the_usage_of_its_children)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

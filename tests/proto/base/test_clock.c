@@ -29,7 +29,7 @@ static void *wait_for_end(void *timeout_ms)
 {
     (void)poll(&(struct pollfd){.fd = end_fd, .events = POLLIN}, 1,
                *(int *)timeout_ms);
-    return NULL;
+    return nullptr;
 }
 
 static void start_waiter(int timeout_ms)
@@ -37,13 +37,13 @@ static void start_waiter(int timeout_ms)
     static int argument;
 
     argument = timeout_ms;
-    ck_assert_int_eq(pthread_create(&waiter, NULL, wait_for_end, &argument), 0);
+    ck_assert_int_eq(pthread_create(&waiter, nullptr, wait_for_end, &argument), 0);
 }
 
 static void end_waiter(void)
 {
     ck_assert_int_eq(eventfd_write(end_fd, 1), 0);
-    ck_assert_int_eq(pthread_join(waiter, NULL), 0);
+    ck_assert_int_eq(pthread_join(waiter, nullptr), 0);
 }
 
 static int64_t thread_work_ms(void)
@@ -72,7 +72,7 @@ TEST(spinning_ends_a_test_while_its_child_waits_for_the_clock,
      .signal = SIGXCPU)
 {
     if (fork() == 0) {
-        (void)poll(NULL, 0, HOUR_MS);
+        (void)poll(nullptr, 0, HOUR_MS);
         _exit(0);
     }
     compute(100 * LIMIT_MS);
@@ -82,7 +82,7 @@ TEST(work_beside_a_wait_without_a_deadline_has_no_limit)
 {
     start_waiter(-1);
     compute(TOO_LONG_MS);
-    (void)poll(NULL, 0, 1); /* earlier work does not count for this wait */
+    (void)poll(nullptr, 0, 1); /* earlier work does not count for this wait */
     end_waiter();
 }
 
@@ -91,7 +91,7 @@ TEST(work_with_pauses_has_no_limit)
     start_waiter(HOUR_MS);
     for (int ms = 0; ms < TOO_LONG_MS; ms += 10) {
         compute(10);
-        (void)poll(NULL, 0, 1);
+        (void)poll(nullptr, 0, 1);
     }
     end_waiter();
 }
@@ -107,18 +107,18 @@ TEST(real_time_does_not_count)
     if (child == 0) {
         _exit(raise(SIGSTOP));
     }
-    ck_assert_int_eq(waitpid(child, NULL, WUNTRACED), child);
+    ck_assert_int_eq(waitpid(child, nullptr, WUNTRACED), child);
     start_waiter(HOUR_MS);
     before_ms = clock_ms();
-    ck_assert_int_eq(clock_nanosleep(CLOCK_MONOTONIC, 0, &real, NULL), 0);
+    ck_assert_int_eq(clock_nanosleep(CLOCK_MONOTONIC, 0, &real, nullptr), 0);
     /* The keeper may have begun one step before the child stopped. */
     ck_assert_uint_le(clock_ms() - before_ms, 10);
     end_waiter();
     ck_assert_int_eq(kill(child, SIGKILL), 0);
-    ck_assert_int_eq(waitpid(child, NULL, 0), child);
+    ck_assert_int_eq(waitpid(child, nullptr, 0), child);
 }
 
 int main(void)
 {
-    return suite_run(setup, NULL);
+    return suite_run(setup, nullptr);
 }

@@ -22,5 +22,5 @@ TEST(init_clears_the_largest_member_of_a_oneof)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -38,5 +38,5 @@ TEST(only_loopback_addresses_are_loopback)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

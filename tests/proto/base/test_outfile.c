@@ -46,9 +46,9 @@ int open(const char *path, int flags, ...)
     va_start(ap, flags);
     mode = is_tmpfile || (flags & O_CREAT) != 0 ? va_arg(ap, int) : 0;
     va_end(ap);
-    if (before_open != NULL) {
+    if (before_open != nullptr) {
         before_open();
-        before_open = NULL;
+        before_open = nullptr;
     }
     if (is_tmpfile && !has_tmpfile) {
         errno = EOPNOTSUPP;
@@ -130,7 +130,7 @@ TEST(file_has_no_name_until_it_is_complete, .runs = 2)
     has_tmpfile = _i;
     ck_assert(outfile_open_private(&f, "file") && outfile_write(&f, "x", 1));
     ck_assert_int_ne(access("file", F_OK), 0);
-    n = scandir(".", &names, NULL, NULL);
+    n = scandir(".", &names, nullptr, nullptr);
     ck_assert_int_eq(n, has_tmpfile ? 2 : 3); /* with . and .. */
     while (n > 0) {
         free(names[--n]);

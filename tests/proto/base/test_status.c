@@ -93,5 +93,5 @@ TEST(codes_have_names)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -15,29 +15,29 @@ static const struct {
     {"http://localhost:1/", "localhost:1"},
     {"http://[::1]:2380", "[::1]:2380"},
     {"https://127.0.0.1:2379", "127.0.0.1:2379"},
-    {"127.0.0.1:2379", NULL},   /* no scheme */
-    {"http://127.0.0.1", NULL}, /* no port */
-    {"http://:2379", NULL},     /* no host */
-    {"http://h:65536", NULL},   /* no such port */
-    {"http://h:", NULL},
-    {"http://h:1x", NULL},
-    {"http://h:1/path", NULL}, /* etcd rejects it as well (CLU2) */
-    {"", NULL},
-    {"unix://h:1", NULL}, /* only for clients */
+    {"127.0.0.1:2379", nullptr},   /* no scheme */
+    {"http://127.0.0.1", nullptr}, /* no port */
+    {"http://:2379", nullptr},     /* no host */
+    {"http://h:65536", nullptr},   /* no such port */
+    {"http://h:", nullptr},
+    {"http://h:1x", nullptr},
+    {"http://h:1/path", nullptr}, /* etcd rejects it as well (CLU2) */
+    {"", nullptr},
+    {"unix://h:1", nullptr}, /* only for clients */
     {"http://unix:1", "unix:1"},
-    {"http://unix:file:1", NULL}, /* its address would name a Unix socket */
-    {"http://a b:1", NULL},       /* no host name has a space */
-    {"http://a\nb:1", NULL},
-    {"http://a\xff:1", NULL}, /* not valid UTF-8 */
-    {"http://\xc3\xa4:1", NULL},
-    {"http://a\x7f:1", NULL},
+    {"http://unix:file:1", nullptr}, /* its address would name a Unix socket */
+    {"http://a b:1", nullptr},       /* no host name has a space */
+    {"http://a\nb:1", nullptr},
+    {"http://a\xff:1", nullptr}, /* not valid UTF-8 */
+    {"http://\xc3\xa4:1", nullptr},
+    {"http://a\x7f:1", nullptr},
 };
 
 TEST(address_is_host_and_port, .runs = (ARRAY_LENGTH(rows)))
 {
     char *address = url_address(rows[_i].text);
 
-    if (rows[_i].address == NULL) {
+    if (rows[_i].address == nullptr) {
         ck_assert_ptr_null(address);
     } else {
         ck_assert_ptr_nonnull(address);
@@ -51,7 +51,7 @@ TEST(host_has_at_most_255_bytes, .first = 255, .runs = 2)
     char *url = mem_printf("http://%0*d:1", _i, 0);
     char *address = url_address(url);
 
-    ck_assert((address != NULL) == (_i <= 255));
+    ck_assert((address != nullptr) == (_i <= 255));
     free(address);
     free(url);
 }
@@ -66,7 +66,7 @@ static const struct {
     {"unix:/run/a", "/run/a", "a", false},
     {"unixs:a", "a", "a", true},
     {"unixs://a:1/localhost:0", "a:1/localhost:0", "localhost", true},
-    {"unixs:2379", NULL, "unixs", false}, /* a host and a port */
+    {"unixs:2379", nullptr, "unixs", false}, /* a host and a port */
 };
 
 TEST(url_of_a_unix_socket_has_a_path_and_a_host, .runs = ARRAY_LENGTH(sockets))
@@ -84,7 +84,7 @@ TEST(path_of_a_unix_socket_has_at_most_107_bytes, .first = 107, .runs = 2)
     char *url = mem_printf("unix://%0*d", _i, 0);
     char *address = url_client_address(url);
 
-    ck_assert_pstr_eq(address, _i <= 107 ? url : NULL);
+    ck_assert_pstr_eq(address, _i <= 107 ? url : nullptr);
     free(address);
     free(url);
 }
@@ -104,5 +104,5 @@ TEST(empty_parts_of_a_list_are_left_out)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -45,7 +45,7 @@ write_once(struct shape s, const struct bolt_header *header, struct buffer *out)
 
 static struct buffer write_file(struct shape s)
 {
-    struct bolt_header header = write_once(s, NULL, NULL);
+    struct bolt_header header = write_once(s, nullptr, nullptr);
     struct buffer file = {};
 
     (void)write_once(s, &header, &file);
@@ -111,7 +111,7 @@ TEST(values_of_half_a_page_fill_the_pages)
 
 TEST(key_that_is_out_of_order_is_not_written)
 {
-    struct bolt_writer *w = bolt_writer_new(buckets, 1, NULL, NULL);
+    struct bolt_writer *w = bolt_writer_new(buckets, 1, nullptr, nullptr);
     const struct slice none = {};
 
     ck_assert(!bolt_put(w, 0, none, none));
@@ -162,8 +162,8 @@ TEST(corruption_is_rejected_with_its_reason, .runs = ARRAY_LENGTH(corruptions))
     ck_assert_uint_eq(page_at(&file, BRANCH)->kind, PAGE_BRANCH);
     file.data[corruptions[_i].offset] = corruptions[_i].byte;
     ck_assert(!bolt_open(&b, slice_of_buffer(&file)) ||
-              bolt_each(&b, "pairs", accept_pair, NULL) == BOLT_CORRUPT);
-    ck_assert_msg(strstr(b.error, corruptions[_i].error) != NULL, "%s",
+              bolt_each(&b, "pairs", accept_pair, nullptr) == BOLT_CORRUPT);
+    ck_assert_msg(strstr(b.error, corruptions[_i].error) != nullptr, "%s",
                   b.error);
     buffer_release(&file);
 }
@@ -181,5 +181,5 @@ TEST(file_without_its_last_page_is_rejected)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

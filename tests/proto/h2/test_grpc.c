@@ -166,5 +166,5 @@ TEST(content_type_is_recognised, .runs = 9)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -54,19 +54,19 @@ static const struct {
     const ProtobufCMessageDescriptor *type;
     const char *in, *out; /* out NULL: equal to in */
 } rows[] = {
-    {RANGE, "{}", NULL},
-    {RANGE, "{\"key\":\"Zm9v\",\"range_end\":\"Zm9w\",\"limit\":\"5\"}", NULL},
+    {RANGE, "{}", nullptr},
+    {RANGE, "{\"key\":\"Zm9v\",\"range_end\":\"Zm9w\",\"limit\":\"5\"}", nullptr},
     /* names of both forms */
     {RANGE, "{\"rangeEnd\":\"AA==\",\"minModRevision\":3}",
      "{\"range_end\":\"AA==\",\"min_mod_revision\":\"3\"}"},
-    {LEASE, "{\"TTL\":\"60\",\"ID\":\"-1\"}", NULL},
+    {LEASE, "{\"TTL\":\"60\",\"ID\":\"-1\"}", nullptr},
     {MEMBER, "{\"peerURLs\":[\"http://a\",\"\\\"\\\\\\u00e4/\\n\"]}",
      "{\"peerURLs\":[\"http://a\",\"\\\"\\\\\xc3\xa4/\\n\"]}"},
-    {MEMBER, "{\"peerURLs\":[\"\xc3\xa4\xe2\x82\xac\"]}", NULL},
+    {MEMBER, "{\"peerURLs\":[\"\xc3\xa4\xe2\x82\xac\"]}", nullptr},
     /* numbers */
     {RANGE, "{\"limit\":9223372036854775807}",
      "{\"limit\":\"9223372036854775807\"}"},
-    {RANGE, "{\"limit\":\"-9223372036854775808\"}", NULL},
+    {RANGE, "{\"limit\":\"-9223372036854775808\"}", nullptr},
     {RANGE, "{\"limit\":1e3}", "{\"limit\":\"1000\"}"},
     {RANGE, "{\"limit\":1e18}", "{\"limit\":\"1000000000000000000\"}"},
     {RANGE, "{\"sort_order\":2.0}", "{\"sort_order\":\"DESCEND\"}"},
@@ -76,7 +76,7 @@ static const struct {
      "{\"a:\\\"{\":\"}\\\\\",\"b\":[\":\",{\"b\":{}}],\"\":\"\\\\\\\":\"}",
      "{}"},
     {RANGE, "{\"limit\":0}", "{}"},
-    {HASH, "{\"hash\":4294967295}", NULL},
+    {HASH, "{\"hash\":4294967295}", nullptr},
     /* bytes: both alphabets, with and without padding */
     {RANGE, "{\"key\":\"-_8\"}", "{\"key\":\"+/8=\"}"},
     {RANGE, "{\"key\":\"\"}", "{}"},
@@ -84,9 +84,9 @@ static const struct {
     {RANGE, "{\"sort_order\":\"DESCEND\",\"sort_target\":3}",
      "{\"sort_order\":\"DESCEND\",\"sort_target\":\"MOD\"}"},
     {RANGE, "{\"sort_order\":\"NO_SUCH\"}", "{}"},
-    {RANGE, "{\"sort_order\":77}", NULL},
+    {RANGE, "{\"sort_order\":77}", nullptr},
     {WATCH, "{\"create_request\":{\"filters\":[\"NOPUT\",\"NODELETE\"]}}",
-     NULL},
+     nullptr},
     /* what is ignored */
     {RANGE, "{\"key\":null,\"unknown\":[{\"key\":5}]}", "{}"},
     /* nested messages, and a default value in a oneof */
@@ -94,12 +94,12 @@ static const struct {
      "{\"compare\":[{\"target\":\"CREATE\",\"key\":\"YQ==\","
      "\"create_revision\":\"0\"}],\"success\":[{\"request_range\":{}},"
      "{\"request_txn\":{\"failure\":[{\"request_put\":{\"key\":\"YQ==\"}}]}}]}",
-     NULL},
+     nullptr},
 };
 
 TEST(text_becomes_a_message_and_text_again, .runs = ARRAY_LENGTH(rows))
 {
-    const char *out = rows[_i].out != NULL ? rows[_i].out : rows[_i].in;
+    const char *out = rows[_i].out != nullptr ? rows[_i].out : rows[_i].in;
 
     ck_assert_msg(read_text(rows[_i].type, rows[_i].in), "%s", error);
     ck_assert_str_eq(write_text(rows[_i].type, SIZE_MAX / 2), out);
@@ -113,7 +113,7 @@ TEST(message_is_what_protobuf_reads)
 
     ck_assert(read_text(rows[ARRAY_LENGTH(rows) - 1].type,
                         rows[ARRAY_LENGTH(rows) - 1].in));
-    txn = etcdserverpb__txn_request__unpack(NULL, packed.size, packed.data);
+    txn = etcdserverpb__txn_request__unpack(nullptr, packed.size, packed.data);
     ck_assert_ptr_nonnull(txn);
     ck_assert_uint_eq(txn->n_compare, 1);
     ck_assert_int_eq(txn->compare[0]->target_union_case,
@@ -121,7 +121,7 @@ TEST(message_is_what_protobuf_reads)
     ck_assert_uint_eq(txn->n_success, 2);
     ck_assert_uint_eq(
         txn->success[1]->request_txn->failure[0]->request_put->key.len, 1);
-    etcdserverpb__txn_request__free_unpacked(txn, NULL);
+    etcdserverpb__txn_request__free_unpacked(txn, nullptr);
 }
 
 TEST(long_bytes_are_written_in_parts)
@@ -194,7 +194,7 @@ static const struct {
 TEST(wrong_text_gets_an_error, .runs = ARRAY_LENGTH(errors))
 {
     ck_assert(!read_text(errors[_i].type, errors[_i].text));
-    ck_assert_msg(strstr(error, errors[_i].error) != NULL, "%s", error);
+    ck_assert_msg(strstr(error, errors[_i].error) != nullptr, "%s", error);
 }
 
 TEST(deeply_nested_text_gets_an_error)

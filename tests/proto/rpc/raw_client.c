@@ -36,9 +36,9 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame,
     (void)flags;
     snprintf(text, sizeof(text), "%.*s", (int)value_size, (const char *)value);
     if (is(name, name_size, ":status")) {
-        s->http_status = (int)strtol(text, NULL, 10);
+        s->http_status = (int)strtol(text, nullptr, 10);
     } else if (is(name, name_size, "grpc-status")) {
-        s->grpc_status = (int)strtol(text, NULL, 10);
+        s->grpc_status = (int)strtol(text, nullptr, 10);
     } else if (is(name, name_size, "grpc-message")) {
         snprintf(s->message, sizeof(s->message), "%s", text);
     } else if (is(name, name_size, "content-type")) {
@@ -167,7 +167,7 @@ void raw_open_from(struct raw *raw, struct world *w, int host)
     nghttp2_session_client_new2(&raw->session, cb, raw, option);
     nghttp2_option_del(option);
     nghttp2_session_callbacks_del(cb);
-    nghttp2_submit_settings(raw->session, 0, NULL, 0);
+    nghttp2_submit_settings(raw->session, 0, nullptr, 0);
 }
 
 void raw_close(struct raw *raw)
@@ -207,7 +207,7 @@ static void receive(struct raw *raw)
     ssize_t n;
 
     while ((n = recv(raw->fd, data, sizeof(data), 0)) > 0) {
-        if (raw->session == NULL) {
+        if (raw->session == nullptr) {
             buffer_append(&raw->input, data, (size_t)n);
         } else {
             ck_assert_int_eq(
@@ -224,7 +224,7 @@ void raw_iteration(struct raw *raw)
     const uint8_t *data;
     ssize_t n;
 
-    while (raw->session != NULL &&
+    while (raw->session != nullptr &&
            (n = nghttp2_session_mem_send(raw->session, &data)) > 0) {
         raw_write(raw, data, (size_t)n);
     }
@@ -241,7 +241,7 @@ int32_t raw_request(struct raw *raw, const char *const *headers,
     int32_t id;
     struct raw_stream *s;
 
-    for (; headers[2 * n] != NULL; n++) {
+    for (; headers[2 * n] != nullptr; n++) {
         ck_assert_uint_lt(n, RAW_HEADERS);
         const char *name = headers[2 * n], *value = headers[2 * n + 1];
 
@@ -249,8 +249,8 @@ int32_t raw_request(struct raw *raw, const char *const *headers,
                              (uint8_t *)(uintptr_t)value, strlen(name),
                              strlen(value), 0};
     }
-    id = nghttp2_submit_request(raw->session, NULL, nv, n,
-                                body == NULL && end ? NULL : &provider, NULL);
+    id = nghttp2_submit_request(raw->session, nullptr, nv, n,
+                                body == nullptr && end ? nullptr : &provider, nullptr);
     ck_assert_int_gt(id, 0);
     s = raw_stream(raw, id);
     buffer_append(&s->body, body, size);
@@ -265,7 +265,7 @@ int32_t raw_post(struct raw *raw, const char *path, const void *body,
                              "http",       ":path",        path,
                              ":authority", "localhost",    "te",
                              "trailers",   "content-type", "application/grpc",
-                             NULL};
+                             nullptr};
 
     return raw_request(raw, headers, body, size, end);
 }

@@ -44,7 +44,7 @@ static void teardown(void)
 static bool input_has(const char *text)
 {
     return raw.input.size > 0 &&
-           memmem(raw.input.data, raw.input.size, text, strlen(text)) != NULL;
+           memmem(raw.input.data, raw.input.size, text, strlen(text)) != nullptr;
 }
 
 static size_t connections_now(void)

@@ -70,7 +70,7 @@ static void start(int i, uint64_t timeout_ms)
 
 static bool try_accept(void)
 {
-    peer = accept(listener, NULL, NULL);
+    peer = accept(listener, nullptr, nullptr);
     if (peer >= 0) {
         fcntl(peer, F_SETFL, O_NONBLOCK);
     }
@@ -394,7 +394,7 @@ TEST(response_without_a_message_has_its_status, .runs = ARRAY_LENGTH(answers))
 
     start(0, 0);
     meet(1);
-    for (int i = 0; answers[_i].fields[i] != NULL; i += 2) {
+    for (int i = 0; answers[_i].fields[i] != nullptr; i += 2) {
         put_field(&block, answers[_i].fields[i], answers[_i].fields[i + 1]);
     }
     head[2] = (uint8_t)block.size;
@@ -404,7 +404,7 @@ TEST(response_without_a_message_has_its_status, .runs = ARRAY_LENGTH(answers))
     ck_assert_int_eq((int)results[0].code, (int)answers[_i].code);
     ck_assert_str_eq(results[0].text, answers[_i].text);
     ck_assert_int_eq(results[0].outcome,
-                     strstr(answers[_i].text, "HTTP status") != NULL
+                     strstr(answers[_i].text, "HTTP status") != nullptr
                          ? RPC_OUTCOME_UNKNOWN
                          : RPC_OUTCOME_NONE);
     ck_assert(results[0].maybe_processed);

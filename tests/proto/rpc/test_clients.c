@@ -25,7 +25,7 @@ static void setup(void)
 static void teardown(void)
 {
     for (size_t i = 0; i < 8; i++) {
-        if (links[i].client != NULL) {
+        if (links[i].client != nullptr) {
             budget_subtract(links[i].memory, links[i].memory->used);
             clients_remove(&cs, &links[i]);
         }
@@ -88,7 +88,7 @@ TEST(address_with_most_connections_is_evicted_first, .runs = ARRAY_LENGTH(rows))
         ck_assert_ptr_nonnull(chosen);
     } else {
         ck_assert_ptr_eq(chosen,
-                         rows[_i].chosen < 0 ? NULL : &links[rows[_i].chosen]);
+                         rows[_i].chosen < 0 ? nullptr : &links[rows[_i].chosen]);
     }
     ck_assert_int_eq(own, rows[_i].own);
 }
@@ -124,7 +124,7 @@ static struct budget *add_busy(int i, int host, const char *user)
 {
     clients_add(&cs, &links[i], from(host));
     clients_set_idle(&links[i], false);
-    if (user != NULL) {
+    if (user != nullptr) {
         clients_set_user(&cs, &links[i], user);
     }
     return links[i].memory;
@@ -147,7 +147,7 @@ TEST(user_gets_one_share_of_memory_for_all_its_addresses)
 
 TEST(memory_that_outlives_a_connection_counts_for_its_client, .runs = 2)
 {
-    const char *user = _i == 0 ? NULL : "anna";
+    const char *user = _i == 0 ? nullptr : "anna";
     struct budget *left = add_busy(0, 1, user);
 
     budget_add(left, 100);

@@ -36,9 +36,9 @@ TEST(call_in_flight_is_unavailable_and_maybe_processed)
 
     world_send(c, "x", 1, 0);
     rpc_call_half_close(c);
-    world_until(&w, w.held != NULL);
+    world_until(&w, w.held != nullptr);
     rpc_server_free(w.server);
-    w.server = NULL;
+    w.server = nullptr;
     ck_assert_int_eq(w.n_closed, 1); /* freeing the server closes the call */
     world_wait(&w, &r.closed);
     ck_assert_int_eq(r.code, GRPC_UNAVAILABLE);
@@ -50,7 +50,7 @@ TEST(call_in_flight_is_unavailable_and_maybe_processed)
 TEST(refused_connection_fails_calls_as_never_processed)
 {
     rpc_server_free(w.server);
-    w.server = NULL;
+    w.server = nullptr;
     world_unary(&w, &r, "/test.T/Echo", "x", 0);
     ck_assert_int_eq(r.code, GRPC_UNAVAILABLE);
     ck_assert(!r.maybe_processed);
@@ -128,7 +128,7 @@ TEST(next_call_connects_again_even_from_on_close)
     r.context = &next;
     world_send(c, "x", 1, 0);
     rpc_call_half_close(c);
-    world_until(&w, w.held != NULL);
+    world_until(&w, w.held != nullptr);
     rpc_server_free(w.server);
     /* Restart on the same port. The old socket is in TIME_WAIT at most. */
     snprintf(address, sizeof(address), "%s", w.address);
@@ -155,7 +155,7 @@ TEST(call_started_while_another_fails_makes_its_own_connection_attempt)
     struct result next = {};
 
     rpc_server_free(w.server);
-    w.server = NULL;
+    w.server = nullptr;
     r.in_close = call_again;
     r.context = &next;
     world_unary(&w, &r, "/test.T/Echo", "x", 0);
@@ -174,10 +174,10 @@ TEST(freeing_the_channel_cancels_calls)
 
     world_send(c, "x", 1, 0);
     rpc_call_half_close(c);
-    world_until(&w, w.held != NULL);
+    world_until(&w, w.held != nullptr);
     world_call(&w, &waiting, "/test.T/Echo", 0);
     rpc_channel_free(w.channel);
-    w.channel = NULL;
+    w.channel = nullptr;
     ck_assert_int_eq(r.code, GRPC_CANCELLED);
     ck_assert_int_eq(waiting.code, GRPC_CANCELLED);
     world_until(&w, w.n_closed == 1);
@@ -215,7 +215,7 @@ TEST(drain_finishes_open_calls_and_rejects_new_ones)
 
     world_send(c, "x", 1, 0);
     rpc_call_half_close(c);
-    world_until(&w, w.held != NULL);
+    world_until(&w, w.held != nullptr);
     rpc_server_drain(w.server, set_true, &drained);
     world_until(&w, w.n_down == 1); /* the channel received GOAWAY */
     ck_assert(!r.closed);
@@ -223,7 +223,7 @@ TEST(drain_finishes_open_calls_and_rejects_new_ones)
     ck_assert_int_eq(late.code, GRPC_UNAVAILABLE);
     ck_assert(!late.maybe_processed);
     ck_assert(!drained);
-    rpc_call_finish(w.held, GRPC_OK, NULL);
+    rpc_call_finish(w.held, GRPC_OK, nullptr);
     world_wait(&w, &r.closed);
     ck_assert_int_eq(r.code, GRPC_OK);
     world_wait(&w, &drained);
@@ -271,7 +271,7 @@ TEST(connection_without_stream_ids_is_closed_after_its_last_call)
 
     world_send(c, "x", 1, 0);
     rpc_call_half_close(c);
-    world_until(&w, w.held != NULL);
+    world_until(&w, w.held != nullptr);
     ck_assert_int_eq(
         nghttp2_session_set_next_stream_id(c->stream.h2->session, INT32_MAX),
         0);
@@ -281,7 +281,7 @@ TEST(connection_without_stream_ids_is_closed_after_its_last_call)
         result_release(&echoes[i]);
     }
     ck_assert_uint_eq(count_connections(), 2);
-    rpc_call_finish(w.held, GRPC_OK, NULL);
+    rpc_call_finish(w.held, GRPC_OK, nullptr);
     world_wait(&w, &r.closed);
     ck_assert_int_eq(r.code, GRPC_OK);
     world_until(&w, count_connections() == 1);

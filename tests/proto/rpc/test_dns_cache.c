@@ -36,12 +36,12 @@ int getaddrinfo(const char *node, const char *service,
     resolve *real = (resolve *)(uintptr_t)dlsym(RTLD_NEXT, "getaddrinfo");
     char address[16];
 
-    if (node == NULL || strcmp(node, "member.test") != 0 ||
+    if (node == nullptr || strcmp(node, "member.test") != 0 ||
         (hints->ai_flags & AI_NUMERICHOST) != 0) {
         return real(node, service, hints, result);
     }
     while (resolver == HANGS) {
-        poll(NULL, 0, 1); /* in a thread of its own, as the real one would */
+        poll(nullptr, 0, 1); /* in a thread of its own, as the real one would */
     }
     if (resolver == FAILS) {
         return EAI_AGAIN;
@@ -152,7 +152,7 @@ TEST(late_response_is_kept_for_other_channels)
     ck_assert_ptr_nonnull(strstr(r.text, "DNS"));
     connect_again();
     resolver = WORKS;
-    world_until(&w, dns_cache_find(rpc_loop_dns_cache(w.loop), name) != NULL);
+    world_until(&w, dns_cache_find(rpc_loop_dns_cache(w.loop), name) != nullptr);
     resolver = HANGS;
     ck_assert_int_eq(echo(), GRPC_OK);
 }

@@ -88,14 +88,14 @@ static const struct rpc_http http = {
 
 static void start(uint32_t client_timeout_ms)
 {
-    held = NULL;
+    held = nullptr;
     n_closed = 0;
     world_init(&w);
     w.limits.handshake_ms = 300;
     w.limits.client_timeout_ms = client_timeout_ms;
     w.limits.header_bytes_max = 4096;
     world_start(&w);
-    rpc_server_set_http(w.server, &http, NULL);
+    rpc_server_set_http(w.server, &http, nullptr);
     raw_connect(&raw, &w);
 }
 
@@ -129,7 +129,7 @@ static void write_text(const char *text)
 static bool received(const char *text)
 {
     return raw.input.size >= strlen(text) &&
-           memmem(raw.input.data, raw.input.size, text, strlen(text)) != NULL;
+           memmem(raw.input.data, raw.input.size, text, strlen(text)) != nullptr;
 }
 
 /* ---- one request --------------------------------------------------------- */
@@ -185,7 +185,7 @@ static void remove_date(void)
         memmem(raw.input.data, raw.input.size, "Date: ", sizeof("Date: ") - 1);
     uint8_t *end;
 
-    if (at != NULL) {
+    if (at != nullptr) {
         end = (uint8_t *)memchr(at, '\n', raw.input.size) + 1;
         memmove(at, end, raw.input.size - (size_t)(end - raw.input.data));
         raw.input.size -= (size_t)(end - at);
@@ -248,13 +248,13 @@ TEST(pipelined_requests_are_served_in_order)
 {
     write_text("GET /hold HTTP/1.1\r\n\r\nPOST /2 HTTP/1.1\r\n"
                "Content-Length: 1\r\n\r\nbGET /3 HTTP/1.1\r\n\r\n");
-    raw_until(&raw, held != NULL);
+    raw_until(&raw, held != nullptr);
     for (int i = 0; i < 5; i++) {
         raw_iteration(&raw);
     }
     ck_assert_uint_eq(raw.input.size, 0);
     respond(held, "first", 5);
-    held = NULL;
+    held = nullptr;
     raw_until(&raw, received("GET /3  "));
     ck_assert(memmem(raw.input.data, raw.input.size, "first", 5) <
               memmem(raw.input.data, raw.input.size, "POST /2  b", 10));
@@ -263,7 +263,7 @@ TEST(pipelined_requests_are_served_in_order)
 TEST(client_that_disconnects_ends_its_request)
 {
     write_text("GET /hold HTTP/1.1\r\n\r\n");
-    raw_until(&raw, held != NULL);
+    raw_until(&raw, held != nullptr);
     shutdown(raw.fd, SHUT_RDWR);
     world_until(&w, n_closed == 1);
 }
@@ -278,7 +278,7 @@ static void write_long_pipeline(void)
         write_text(text);
         raw_iteration(&raw);
     }
-    raw_until(&raw, held != NULL);
+    raw_until(&raw, held != nullptr);
     free(text);
 }
 
@@ -296,7 +296,7 @@ TEST(long_pipeline_is_served_after_a_prompt_response, .setup = setup_large)
     test_clock_advance(500);
     raw_iteration(&raw);
     respond(held, "first", 5);
-    held = NULL;
+    held = nullptr;
     raw_until(&raw, n_closed == 81);
     ck_assert(!received(CLOSE));
 }
@@ -316,7 +316,7 @@ TEST(long_pipeline_is_dropped_behind_a_slow_response, .setup = setup_large)
 TEST(client_that_half_closes_its_connection_gets_its_response)
 {
     write_text("GET /hold HTTP/1.1\r\n\r\n");
-    raw_until(&raw, held != NULL);
+    raw_until(&raw, held != nullptr);
     shutdown(raw.fd, SHUT_WR);
     for (int i = 0; i < 5; i++) {
         raw_iteration(&raw); /* the server reads the end */
@@ -338,10 +338,10 @@ TEST(slow_client_that_half_closes_gets_the_whole_response, .runs = 2)
     world_init(&w);
     w.limits.charges_sockets = true;
     world_start(&w);
-    rpc_server_set_http(w.server, &http, NULL);
+    rpc_server_set_http(w.server, &http, nullptr);
     raw_connect(&raw, &w);
     write_text("GET /hold HTTP/1.1\r\n\r\n");
-    raw_until(&raw, held != NULL);
+    raw_until(&raw, held != nullptr);
     memcpy(text + size - sizeof("end"), "end", sizeof("end"));
     respond(held, text, size);
     world_iteration(&w);
@@ -355,7 +355,7 @@ TEST(slow_client_that_half_closes_gets_the_whole_response, .runs = 2)
 TEST(response_before_the_end_of_the_request_closes_the_connection)
 {
     write_text("POST /hold HTTP/1.1\r\nContent-Length: 1000\r\n\r\nabc");
-    raw_until(&raw, held != NULL);
+    raw_until(&raw, held != nullptr);
     respond(held, "no", 2);
     raw_until(&raw, raw.eof);
     ck_assert(received(CLOSE "\r\nno"));

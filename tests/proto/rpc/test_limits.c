@@ -58,11 +58,11 @@ TEST(path_with_unprintable_bytes_gets_a_response)
     const char *headers[] = {
         ":method",   "POST",  ":scheme", "http",         ":authority",
         "localhost", ":path", path,      "content-type", "application/grpc",
-        NULL};
+        nullptr};
     struct raw_stream *s;
 
     memset(path, 0x80, sizeof(path) - 1);
-    s = raw_stream(&raw, raw_request(&raw, headers, NULL, 0, true));
+    s = raw_stream(&raw, raw_request(&raw, headers, nullptr, 0, true));
     raw_until(&raw, s->closed);
     ck_assert_int_eq(s->grpc_status, GRPC_UNIMPLEMENTED);
     ck_assert_ptr_nonnull(strstr(s->message, "malformed method name"));
@@ -74,11 +74,11 @@ TEST(long_content_type_gets_a_response)
     const char *headers[] = {
         ":method",      "POST",      ":scheme", "http",
         ":authority",   "localhost", ":path",   "/test.T/Nothing",
-        "content-type", type,        NULL};
+        "content-type", type,        nullptr};
     struct raw_stream *s;
 
     memset(type + strlen(type), 'x', sizeof(type) - 1 - strlen(type));
-    s = raw_stream(&raw, raw_request(&raw, headers, NULL, 0, true));
+    s = raw_stream(&raw, raw_request(&raw, headers, nullptr, 0, true));
     raw_until(&raw, s->closed);
     ck_assert_int_eq(s->grpc_status, GRPC_UNIMPLEMENTED);
     ck_assert_str_eq(s->content_type, "application/grpc");
@@ -114,7 +114,7 @@ TEST(dropped_response_reports_that_the_request_was_processed)
     memset(key, 'k', sizeof(key));
     raw_message(&body, key, sizeof(key), 330);
     (void)raw_post(&raw, "/test.T/Hold", body.data, body.size, true);
-    raw_until(&raw, w.held != NULL);
+    raw_until(&raw, w.held != nullptr);
     small = w.held;
     held = raw_stream(
         &raw, raw_post(&raw, "/test.T/Hold", body.data, body.size, true));
@@ -149,7 +149,7 @@ TEST(only_the_too_large_response_is_dropped, .runs = ARRAY_LENGTH(too_large))
 
     world_send(c, "k", 1, 0);
     rpc_call_half_close(c);
-    world_until(&w, w.held != NULL);
+    world_until(&w, w.held != nullptr);
     pair.value = (ProtobufCBinaryData){sizeof(value), value};
     rs.kvs = kvs;
     for (rs.n_kvs = 0; rs.n_kvs < too_large[_i]; rs.n_kvs++) {
@@ -174,9 +174,9 @@ static int ask_and_stop_reading(struct raw *r, size_t bytes)
     struct raw_stream *s;
 
     ck_assert_uint_le(bytes, sizeof(value));
-    w.held = NULL;
+    w.held = nullptr;
     s = raw_stream(r, raw_post(r, "/test.T/Hold", body.data, body.size, true));
-    raw_until(r, w.held != NULL || s->closed);
+    raw_until(r, w.held != nullptr || s->closed);
     if (!s->closed) {
         rs.kvs = &kvs;
         rs.n_kvs = 1;
@@ -184,7 +184,7 @@ static int ask_and_stop_reading(struct raw *r, size_t bytes)
         rpc_call_reply(w.held, &rs.base);
     }
     raw_until(r, s->data.size == 65535 || s->closed);
-    ck_assert(s->grpc_status <= 0 || strstr(s->message, " 127.0.0.") != NULL);
+    ck_assert(s->grpc_status <= 0 || strstr(s->message, " 127.0.0.") != nullptr);
     return s->grpc_status;
 }
 
@@ -308,7 +308,7 @@ TEST(sent_part_of_a_large_response_needs_no_memory)
     raw_message(&body, "k", 1, 0);
     id = raw_post(&raw, "/test.T/Hold", body.data, body.size, true);
     s = raw_stream(&raw, id);
-    raw_until(&raw, w.held != NULL);
+    raw_until(&raw, w.held != nullptr);
     rpc_call_reply(w.held, &rs.base);
     queued = w.held->stream.out.data;
     open_windows(id, 4 * MIB);
@@ -388,10 +388,10 @@ TEST(unread_stream_for_a_single_request_times_out)
     chat = raw_stream(
         &raw, raw_post(&raw, "/test.T/Chat", body.data, body.size, false));
     raw_until(&raw, chat->data.size > 0);
-    w.held = NULL;
+    w.held = nullptr;
     s = raw_stream(&raw,
                    raw_post(&raw, "/test.T/Hold", body.data, body.size, true));
-    raw_until(&raw, w.held != NULL);
+    raw_until(&raw, w.held != nullptr);
     memset(rpc_call_reserve(w.held, sizeof(key)), 0, sizeof(key));
     raw_until(&raw, s->closed);
     ck_assert(s->reset);
@@ -498,9 +498,9 @@ TEST(new_connection_replaces_an_idle_one_of_its_own_address)
     ck_assert(is_served(&leaked));
     for (raw_open(&own, &w); !is_served(&own); raw_open(&own, &w)) {
         raw_close(&own);
-        nghttp2_submit_ping(leaked.session, 0, NULL);
+        nghttp2_submit_ping(leaked.session, 0, nullptr);
         raw_iteration(&leaked);
-        (void)poll(NULL, 0, 50); /* the backoff of a client */
+        (void)poll(nullptr, 0, 50); /* the backoff of a client */
     }
     raw_until(&leaked, leaked.eof);
     ck_assert_int_eq(w.n_closed, 0);
@@ -660,7 +660,7 @@ TEST(server_stops_reading_from_a_client_that_does_not_read)
     ck_assert_int_eq(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, fds),
                      0);
     setsockopt(fds[0], SOL_SOCKET, SO_SNDBUF, &small, sizeof(small));
-    server_accept(w.server, fds[0], &nobody, NULL);
+    server_accept(w.server, fds[0], &nobody, nullptr);
     buffer_append(&body, hello, sizeof(hello) - 1);
     for (uint32_t i = 0; i < N; i++) {
         put_request(&body, 2 * i + 1);
@@ -778,7 +778,7 @@ TEST(decoding_stops_at_the_memory_share_of_the_client)
 TEST(stream_frees_the_buffer_of_a_large_message)
 {
     static char key[500000];
-    int32_t id = raw_post(&raw, "/test.T/Chat", NULL, 0, false);
+    int32_t id = raw_post(&raw, "/test.T/Chat", nullptr, 0, false);
     struct raw_stream *s = raw_stream(&raw, id);
 
     raw_message(&body, key, sizeof(key), 0);
@@ -801,7 +801,7 @@ TEST(idle_stream_keeps_its_output_buffer_for_a_short_time, .runs = 2)
     memory = (struct budget){.max = (size_t)(_i == 0 ? 64 : 4) << 20};
     limits.memory = &memory;
     start(limits);
-    id = raw_post(&raw, "/test.T/Chat", NULL, 0, false);
+    id = raw_post(&raw, "/test.T/Chat", nullptr, 0, false);
     s = raw_stream(&raw, id);
     raw_message(&body, "k", 1, 0);
     raw_send_data(&raw, id, body.data, body.size, false);
@@ -833,7 +833,7 @@ TEST(error_text_is_sent_only_while_the_server_has_memory, .runs = 2)
     start(limits);
     raw_message(&body, "k", 1, 0);
     (void)raw_post(&raw, "/test.T/Hold", body.data, body.size, true);
-    raw_until(&raw, w.held != NULL);
+    raw_until(&raw, w.held != nullptr);
     (void)rpc_call_charge(w.held, is_used_up ? budget_available(&memory) - 20000
                                              : memory.max / 2);
     s = raw_stream(&raw,
@@ -996,7 +996,7 @@ TEST(rejected_connection_does_not_search_for_capacity_with_each_call)
     start(limits);
     raw_message(&body, "k", 1, 0);
     (void)raw_post(&raw, "/test.T/Hold", body.data, body.size, true);
-    raw_until(&raw, w.held != NULL);
+    raw_until(&raw, w.held != nullptr);
     raw_open_from(&rejected, &w, 2);
     ck_assert(!is_served(&rejected));
     rpc_call_fail(w.held, ST_NO_LEADER);

@@ -146,7 +146,7 @@ TEST(detail_of_the_server_follows_the_text_of_unavailable)
     ck_assert_str_eq(r.text, "no such lease");
     result_release(&r);
     memset(&r, 0, sizeof(r));
-    rpc_server_set_detail(w.server, detail, NULL);
+    rpc_server_set_detail(w.server, detail, nullptr);
     world_unary(&w, &r, "/test.T/Fail", "etcdserver: no leader", 14);
     ck_assert_str_eq(r.text, "etcdserver: no leader");
 }
@@ -180,7 +180,7 @@ TEST(unknown_names_are_unavailable_while_services_are_added)
     ck_assert_str_eq(r.text, "starting");
     result_release(&r);
     memset(&r, 0, sizeof(r));
-    rpc_server_set_starting(w.server, NULL);
+    rpc_server_set_starting(w.server, nullptr);
     world_unary(&w, &r, "/test.Other/Echo", "x", 0);
     ck_assert_int_eq(r.code, GRPC_UNIMPLEMENTED);
 }
@@ -262,7 +262,7 @@ TEST(handler_gets_the_address_of_the_client)
     w.in_message = note_peer;
     world_unary(&w, &r, "/test.T/Echo", "x", 0);
     ck_assert(strncmp(seen_peer, "127.0.0.1:", 10) == 0);
-    ck_assert_int_ne(strtol(seen_peer + 10, NULL, 10), w.port);
+    ck_assert_int_ne(strtol(seen_peer + 10, nullptr, 10), w.port);
 }
 
 /* ---- sizes --------------------------------------------------------------- */
@@ -564,7 +564,7 @@ TEST(server_may_finish_a_held_call_later)
 
     world_send(c, "x", 1, 0);
     rpc_call_half_close(c);
-    world_until(&w, w.held != NULL);
+    world_until(&w, w.held != nullptr);
     rpc_call_fail(w.held, ST_NO_LEADER);
     world_wait(&w, &r.closed);
     ck_assert_int_eq(r.code, GRPC_UNAVAILABLE);
@@ -582,7 +582,7 @@ TEST(response_packed_in_parts_arrives_as_one_message)
 
     world_send(c, "x", 1, 0);
     rpc_call_half_close(c);
-    world_until(&w, w.held != NULL);
+    world_until(&w, w.held != nullptr);
     memset(key, 'k', 100000);
     kv.key = (ProtobufCBinaryData){100000, (uint8_t *)key};
     part.kvs = kvs;
@@ -658,7 +658,7 @@ TEST(one_flush_writes_a_part_of_many_large_responses)
     rpc_loop_flush(w.loop);
     for (int i = 0; i < N; i++) {
         after += rpc_call_queued(held[i]);
-        rpc_call_finish(held[i], GRPC_OK, NULL);
+        rpc_call_finish(held[i], GRPC_OK, nullptr);
     }
     ck_assert_uint_lt(after, before);
     ck_assert_uint_le(before - after, 3 << 19);
@@ -722,7 +722,7 @@ TEST(server_counts_connections_and_calls)
     ck_assert_uint_eq(stats.calls, 1);
     ck_assert_uint_eq(stats.calls_now, 0);
     rpc_channel_free(w.channel);
-    w.channel = NULL;
+    w.channel = nullptr;
     world_until(&w, (rpc_server_get_stats(w.server, &stats),
                      stats.connections_now == 0));
 }

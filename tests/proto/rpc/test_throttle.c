@@ -29,7 +29,7 @@ int clock_gettime(clockid_t id, struct timespec *ts)
 
 static bool is_honest(const struct rpc_call *c)
 {
-    return strstr(rpc_call_peer(c), "127.0.0.1:") != NULL;
+    return strstr(rpc_call_peer(c), "127.0.0.1:") != nullptr;
 }
 
 static void handle(struct world *world, struct rpc_call *c)
@@ -129,7 +129,7 @@ TEST(connection_that_is_admitted_while_it_waits_loses_no_input)
 {
     (void)raw_post(&client, "/test.T/Hold", body.data, body.size, true);
     send_requests(&client, REQUESTS);
-    world_until(&w, w.held != NULL);
+    world_until(&w, w.held != nullptr);
     ck_assert_int_lt(n_honest, REQUESTS / 2);
     rpc_call_admit(w.held);
     raw_until(&client, raw_stream(&client, 2 * REQUESTS + 1)->closed);

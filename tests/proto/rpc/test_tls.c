@@ -24,9 +24,9 @@ static void start_with(uint64_t handshake_ms)
     };
     struct tls_config config = {.check = TLS_CHECK_KEY};
     struct cert c;
-    char *error = NULL;
+    char *error = nullptr;
 
-    ck_assert_msg(cert_create(&request, NULL, &c, &error), "%s", error);
+    ck_assert_msg(cert_create(&request, nullptr, &c, &error), "%s", error);
     config.cert = c.certificate;
     config.key = c.key;
     world_init(&w);
@@ -58,7 +58,7 @@ static void look_at_peer(struct world *x, struct rpc_call *c)
 
     (void)x;
     has_peer_key =
-        rpc_call_tls(c) != NULL && tls_peer_key(rpc_call_tls(c), key);
+        rpc_call_tls(c) != nullptr && tls_peer_key(rpc_call_tls(c), key);
 }
 
 TEST(server_gets_the_key_of_its_client)
@@ -141,7 +141,7 @@ TEST(many_handshakes_are_spread_over_several_iterations)
     struct buffer hello = {};
     struct rpc_stats stats;
 
-    tls_encrypt(session, NULL, 0, &hello);
+    tls_encrypt(session, nullptr, 0, &hello);
     for (int i = 0; i < N; i++) {
         raw_connect(&clients[i], &w);
         world_iteration(&w);
@@ -180,7 +180,7 @@ static void continue_client(int i)
     if (n > 0) {
         ck_assert_int_ge(tls_decrypt(sessions[i], in, (size_t)n, plain), 0);
     }
-    tls_encrypt(sessions[i], NULL, 0, &out);
+    tls_encrypt(sessions[i], nullptr, 0, &out);
     ck_assert_int_eq(send(crowd[i].fd, out.data, out.size, MSG_NOSIGNAL),
                      (ssize_t)out.size);
     buffer_release(&out);

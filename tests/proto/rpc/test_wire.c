@@ -139,7 +139,7 @@ static void check_other(void)
 
 static void open_other(void)
 {
-    other = raw_post(&raw, "/test.T/Chat", NULL, 0, false);
+    other = raw_post(&raw, "/test.T/Chat", nullptr, 0, false);
     check_other();
 }
 
@@ -186,11 +186,11 @@ TEST(good_headers_get_headers_data_trailers, .runs = ARRAY_LENGTH(good_rows))
                              good_rows[_i].value,
                              "content-type",
                              "application/grpc",
-                             NULL};
+                             nullptr};
     struct raw_stream *s;
 
     if (strcmp(good_rows[_i].name, "content-type") == 0) {
-        headers[10] = NULL;
+        headers[10] = nullptr;
     }
     s = raw_stream(&raw,
                    raw_request(&raw, headers, body.data, body.size, true));
@@ -223,7 +223,7 @@ TEST(headers_above_the_limit_end_only_their_call,
     restart(limits);
     open_other();
     memset(value, 'v', large_headers[_i].value_bytes);
-    while (headers[at] != NULL) {
+    while (headers[at] != nullptr) {
         at++;
     }
     for (size_t i = 0; i < large_headers[_i].n; i++) {
@@ -319,7 +319,7 @@ static int32_t post_gzip(const char *path, const struct buffer *b, bool end)
                                    "application/grpc",
                                    "grpc-encoding",
                                    "gzip",
-                                   NULL};
+                                   nullptr};
 
     return raw_request(&raw, headers, b->data, b->size, end);
 }
@@ -413,7 +413,7 @@ TEST(gzip_messages_do_not_hold_up_the_loop)
 
 TEST(body_may_come_in_pieces)
 {
-    int32_t id = raw_post(&raw, "/test.T/Chat", NULL, 0, false);
+    int32_t id = raw_post(&raw, "/test.T/Chat", nullptr, 0, false);
     struct raw_stream *s = raw_stream(&raw, id);
 
     for (int round = 0; round < 3; round++) {
@@ -422,7 +422,7 @@ TEST(body_may_come_in_pieces)
             raw_iteration(&raw);
         }
     }
-    raw_send_data(&raw, id, NULL, 0, true);
+    raw_send_data(&raw, id, nullptr, 0, true);
     raw_until(&raw, s->closed);
     ck_assert_int_eq(s->grpc_status, 0);
     /* key in a KeyValue in the list, and the count */
@@ -452,7 +452,7 @@ TEST(deadline_that_passes_gets_its_status_and_reset)
                              "application/grpc",
                              "grpc-timeout",
                              "30m",
-                             NULL};
+                             nullptr};
     struct raw_stream *s = raw_stream(
         &raw, raw_request(&raw, headers, body.data, body.size, false));
 
@@ -473,7 +473,7 @@ TEST(deadline_of_an_unread_response_resets_the_stream)
                              "application/grpc",
                              "grpc-timeout",
                              "100m",
-                             NULL};
+                             nullptr};
     char key[1000];
     struct raw_stream *s;
     struct rpc_stats stats;
@@ -494,7 +494,7 @@ TEST(client_reset_closes_the_handler)
 {
     int32_t id = raw_post(&raw, "/test.T/Hold", body.data, body.size, true);
 
-    raw_until(&raw, w.held != NULL);
+    raw_until(&raw, w.held != nullptr);
     nghttp2_submit_rst_stream(raw.session, 0, id, NGHTTP2_CANCEL);
     raw_until(&raw, w.n_closed == 1);
     ck_assert_ptr_null(w.held);
@@ -513,7 +513,7 @@ TEST(data_in_flight_for_a_rejected_call_does_not_close_the_connection)
         raw_write(&raw, frame, sizeof(frame));
     }
     (void)raw_post(&raw, "/test.T/Hold", body.data, body.size, true);
-    raw_until(&raw, w.held != NULL || raw.eof || raw.goaway);
+    raw_until(&raw, w.held != nullptr || raw.eof || raw.goaway);
     ck_assert_ptr_nonnull(w.held);
 }
 
@@ -653,7 +653,7 @@ TEST(stream_whose_responses_are_not_read_ends_at_the_share)
     restart_with_share(SHARE);
     memset(key, 'k', sizeof(key));
     raw_message(&body, key, sizeof(key), 1);
-    id = raw_post(&raw, "/test.T/Chat", NULL, 0, false);
+    id = raw_post(&raw, "/test.T/Chat", nullptr, 0, false);
     for (int i = 0; i < 2000 && w.n_closed == 0; i++) {
         raw_send_data(&raw, id, body.data, body.size, false);
         raw_iteration(&raw);
@@ -729,7 +729,7 @@ TEST(incomplete_requests_are_bounded_on_a_connection)
     memset(body.data + 5, 0, 995);
     body.size += 995;
     for (int i = 0; i < N; i++) {
-        ids[i] = raw_post(&raw, "/test.T/Echo", NULL, 0, false);
+        ids[i] = raw_post(&raw, "/test.T/Echo", nullptr, 0, false);
         s[i] = raw_stream(&raw, ids[i]);
     }
     /* A rejected call holds its memory until the event loop iteration ends. So
@@ -755,7 +755,7 @@ TEST(complete_requests_do_not_count_as_incomplete)
 {
     enum { N = 100 };
     int32_t chat;
-    struct raw_stream *s = NULL;
+    struct raw_stream *s = nullptr;
     struct rpc_limits limits = w.limits;
     char key[990];
 
@@ -764,7 +764,7 @@ TEST(complete_requests_do_not_count_as_incomplete)
     restart(limits);
     body.size = 0;
     raw_message(&body, key, sizeof(key), 0);
-    chat = raw_post(&raw, "/test.T/Sum", NULL, 0, false);
+    chat = raw_post(&raw, "/test.T/Sum", nullptr, 0, false);
     for (int i = 0; i < N; i++) {
         raw_send_data(&raw, chat, body.data, 500, false);
         raw_iteration(&raw);
@@ -775,7 +775,7 @@ TEST(complete_requests_do_not_count_as_incomplete)
         ck_assert_int_eq(s->grpc_status, 0);
         nghttp2_session_consume_connection(raw.session, s->data.size);
     }
-    raw_send_data(&raw, chat, NULL, 0, true);
+    raw_send_data(&raw, chat, nullptr, 0, true);
     s = raw_stream(&raw, chat);
     raw_until(&raw, s->closed);
     ck_assert_int_eq(s->grpc_status, 0);
@@ -797,7 +797,7 @@ TEST(touched_call_sends_headers_and_one_ping_at_a_time)
         rpc_call_ping_idle(w.held);
         rpc_call_ping_idle(w.held); /* as for another call of the connection */
         raw_until(&raw, raw.n_pings >= i || s->n_data > 0);
-        nghttp2_submit_ping(raw.session, 0, NULL);
+        nghttp2_submit_ping(raw.session, 0, nullptr);
         raw_until(&raw, raw.n_pongs == i);
         ck_assert_int_eq(s->n_data, 0);
         ck_assert_uint_eq(raw.n_pings, i);
@@ -812,7 +812,7 @@ TEST(touched_call_sends_headers_and_one_ping_at_a_time)
 TEST(pings_get_a_response_at_once)
 {
     raw_until(&raw, raw.settings);
-    nghttp2_submit_ping(raw.session, 0, NULL);
+    nghttp2_submit_ping(raw.session, 0, nullptr);
     raw_until(&raw, raw.n_pongs == 1);
 }
 
@@ -835,7 +835,7 @@ TEST(unresponsive_peer_is_disconnected)
     limits.ping_timeout_ms = 20;
     restart(limits);
     (void)raw_post(&raw, "/test.T/Hold", body.data, body.size, true);
-    raw_until(&raw, w.held != NULL);
+    raw_until(&raw, w.held != nullptr);
     /* From here on the client neither reads nor answers. */
     world_until(&w, w.n_closed == 1);
 }
@@ -851,7 +851,7 @@ TEST(request_after_the_last_stream_of_goaway_is_not_served)
     struct raw_stream *s;
 
     raw_until(&raw, raw.settings);
-    rpc_server_drain(w.server, ignore, NULL);
+    rpc_server_drain(w.server, ignore, nullptr);
     /* Answers to pings overtake requests, which may be on their way already. */
     raw_write(&raw, pong, sizeof(pong));
     s = raw_stream(&raw,

@@ -26,11 +26,11 @@ static void echo(struct rpc_call *c, const ProtobufCMessage *m)
     const Etcdserverpb__RangeRequest *r = (const void *)m;
     struct world *w = rpc_call_service(c);
 
-    if (w->in_message != NULL) {
+    if (w->in_message != nullptr) {
         w->in_message(w, c);
     }
     answer(c, r->key.data, r->key.len, r->limit);
-    rpc_call_finish(c, GRPC_OK, NULL);
+    rpc_call_finish(c, GRPC_OK, nullptr);
 }
 
 static void fail_call(struct rpc_call *c, const ProtobufCMessage *m)
@@ -60,7 +60,7 @@ static void metadata(struct rpc_call *c, const ProtobufCMessage *m)
     bool found = rpc_call_metadata(c, name, &value);
 
     answer(c, value.data, value.size, found);
-    rpc_call_finish(c, GRPC_OK, NULL);
+    rpc_call_finish(c, GRPC_OK, nullptr);
 }
 
 static void list(struct rpc_call *c, const ProtobufCMessage *m)
@@ -70,7 +70,7 @@ static void list(struct rpc_call *c, const ProtobufCMessage *m)
     for (int64_t i = 0; i < r->limit; i++) {
         answer(c, r->key.data, r->key.len, i);
     }
-    rpc_call_finish(c, GRPC_OK, NULL);
+    rpc_call_finish(c, GRPC_OK, nullptr);
 }
 
 struct sum {
@@ -101,7 +101,7 @@ static void sum_half_close(struct rpc_call *c)
 
     snprintf(text, sizeof(text), "%lld", (long long)sum->bytes);
     answer(c, (const uint8_t *)text, strlen(text), sum->n);
-    rpc_call_finish(c, GRPC_OK, NULL);
+    rpc_call_finish(c, GRPC_OK, nullptr);
 }
 
 static void chat_message(struct rpc_call *c, const ProtobufCMessage *m)
@@ -111,7 +111,7 @@ static void chat_message(struct rpc_call *c, const ProtobufCMessage *m)
 
     w->held = c;
     answer(c, r->key.data, r->key.len, r->limit);
-    if (w->in_message != NULL) {
+    if (w->in_message != nullptr) {
         w->in_message(w, c);
     }
 }
@@ -121,7 +121,7 @@ static void chat_half_close(struct rpc_call *c)
     struct world *w = rpc_call_service(c);
 
     w->n_half_closed++;
-    rpc_call_finish(c, GRPC_OK, NULL);
+    rpc_call_finish(c, GRPC_OK, nullptr);
 }
 
 static void closed(struct rpc_call *c)
@@ -130,9 +130,9 @@ static void closed(struct rpc_call *c)
 
     w->n_closed++;
     if (w->held == c) {
-        w->held = NULL;
+        w->held = nullptr;
     }
-    if (w->in_close != NULL) {
+    if (w->in_close != nullptr) {
         w->in_close(w, c);
     }
 }
@@ -188,7 +188,7 @@ void world_init(struct world *w)
 
     *w = (struct world){.base = event_base_new()};
     w->loop = rpc_loop_new(w->base);
-    w->tick = event_new(w->base, -1, EV_PERSIST, on_tick, NULL);
+    w->tick = event_new(w->base, -1, EV_PERSIST, on_tick, nullptr);
     event_add(w->tick, &often);
     rpc_limits_defaults(&w->limits);
 }
@@ -266,7 +266,7 @@ static void on_message(struct rpc_call *c, const ProtobufCMessage *m)
                       response->kvs[0]->key.len);
     }
     r->bytes += r->key.size;
-    if (r->in_message != NULL) {
+    if (r->in_message != nullptr) {
         r->in_message(r);
     }
 }
@@ -282,8 +282,8 @@ static void on_close(struct rpc_call *c, enum grpc_code code, const char *text,
     r->maybe_processed = maybe_processed;
     r->outcome = rpc_call_outcome(c);
     snprintf(r->text, sizeof(r->text), "%s", text);
-    r->call = NULL;
-    if (r->in_close != NULL) {
+    r->call = nullptr;
+    if (r->in_close != nullptr) {
         r->in_close(r);
     }
 }
@@ -294,7 +294,7 @@ struct rpc_call *world_call(struct world *w, struct result *r, const char *path,
                             uint64_t timeout_ms)
 {
     r->call = rpc_call_start(w->channel, path,
-                             &etcdserverpb__range_response__descriptor, NULL, 0,
+                             &etcdserverpb__range_response__descriptor, nullptr, 0,
                              timeout_ms, &world_events, r);
     return r->call;
 }

@@ -24,7 +24,7 @@ static inline struct cert new_client(const struct cert *ca, const char *name,
         .valid_s = 3600,
     };
     struct cert c;
-    char *error = NULL;
+    char *error = nullptr;
 
     ck_assert_msg(cert_create(&request, ca, &c, &error), "%s", error);
     return c;
@@ -32,10 +32,10 @@ static inline struct cert new_client(const struct cert *ca, const char *name,
 
 static inline struct tls *new_tls(const struct tls_config *config)
 {
-    char *error = NULL;
+    char *error = nullptr;
     struct tls *t = tls_context_new(config, &error);
 
-    ck_assert_msg(t != NULL, "%s", error);
+    ck_assert_msg(t != nullptr, "%s", error);
     return t;
 }
 
@@ -43,7 +43,7 @@ static inline struct tls *new_tls(const struct tls_config *config)
 static inline char *write_bytes(const void *data, size_t size)
 {
     const char *tmp = getenv("TMPDIR");
-    char *name = mem_printf("%s/test-tls-XXXXXX", tmp != NULL ? tmp : "/tmp");
+    char *name = mem_printf("%s/test-tls-XXXXXX", tmp != nullptr ? tmp : "/tmp");
     int fd = mkstemp(name);
 
     ck_assert_int_ge(fd, 0);

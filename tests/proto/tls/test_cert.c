@@ -21,7 +21,7 @@ static const char *const hosts[] = {"n1.example.org", "*.pawl.example",
 static struct cert create(struct cert_request r, const struct cert *issuer)
 {
     struct cert c;
-    char *error = NULL;
+    char *error = nullptr;
 
     ck_assert_msg(cert_create(&r, issuer, &c, &error), "%s", error);
     return c;
@@ -32,7 +32,7 @@ static struct cert create_ca(void)
     return create((struct cert_request){.uses = CERT_CA,
                                         .common_name = "test CA",
                                         .valid_s = 100 * DAY_S},
-                  NULL);
+                  nullptr);
 }
 
 static struct cert create_server(const struct cert *ca)
@@ -56,7 +56,7 @@ static struct cert create_client(const struct cert *ca, int64_t valid_s)
 static char *create_error(struct cert_request r, const struct cert *issuer)
 {
     struct cert c;
-    char *error = NULL;
+    char *error = nullptr;
 
     ck_assert(!cert_create(&r, issuer, &c, &error));
     ck_assert_ptr_null(c.certificate);
@@ -67,7 +67,7 @@ static char *create_error(struct cert_request r, const struct cert *issuer)
 static X509 *parse(const char *text)
 {
     BIO *bio = BIO_new_mem_buf(text, -1);
-    X509 *x = PEM_read_bio_X509(bio, NULL, NULL, NULL);
+    X509 *x = PEM_read_bio_X509(bio, nullptr, nullptr, nullptr);
 
     BIO_free(bio);
     ck_assert_ptr_nonnull(x);
@@ -83,7 +83,7 @@ static int verify(const char *certificate, const char *ca, int purpose)
     int result;
 
     X509_STORE_add_cert(store, root);
-    X509_STORE_CTX_init(context, store, x, NULL);
+    X509_STORE_CTX_init(context, store, x, nullptr);
     X509_STORE_CTX_set_purpose(context, purpose);
     X509_VERIFY_PARAM_set_flags(X509_STORE_CTX_get0_param(context),
                                 X509_V_FLAG_X509_STRICT);
@@ -105,7 +105,7 @@ TEST(certificate_is_valid_for_its_use_only)
         create((struct cert_request){.uses = CERT_SERVER | CERT_CLIENT,
                                      .organization = "test",
                                      .valid_s = DAY_S},
-               NULL);
+               nullptr);
 
     ck_assert_int_eq(
         verify(server.certificate, ca.certificate, X509_PURPOSE_SSL_SERVER),
@@ -137,9 +137,9 @@ TEST(server_certificate_names_its_hosts)
     struct cert ca = create_ca(), server = create_server(&ca);
     X509 *x = parse(server.certificate);
 
-    ck_assert_int_eq(X509_check_host(x, "n1.example.org", 0, 0, NULL), 1);
-    ck_assert_int_eq(X509_check_host(x, "n2.pawl.example", 0, 0, NULL), 1);
-    ck_assert_int_eq(X509_check_host(x, "n2.example.org", 0, 0, NULL), 0);
+    ck_assert_int_eq(X509_check_host(x, "n1.example.org", 0, 0, nullptr), 1);
+    ck_assert_int_eq(X509_check_host(x, "n2.pawl.example", 0, 0, nullptr), 1);
+    ck_assert_int_eq(X509_check_host(x, "n2.example.org", 0, 0, nullptr), 0);
     ck_assert_int_eq(X509_check_ip_asc(x, "10.0.0.1", 0), 1);
     ck_assert_int_eq(X509_check_ip_asc(x, "fd00:0::1", 0), 1);
     ck_assert_int_eq(X509_check_ip_asc(x, "10.0.0.2", 0), 0);
@@ -152,7 +152,7 @@ TEST(certificate_ends_with_its_issuer)
 {
     struct cert ca = create_ca(), client = create_client(&ca, 1000 * DAY_S);
     struct cert_info of_ca, of_client;
-    char *error = NULL;
+    char *error = nullptr;
 
     ck_assert(cert_read(ca.certificate, &of_ca, &error));
     ck_assert(cert_read(client.certificate, &of_client, &error));
@@ -167,11 +167,11 @@ TEST(renewed_certificate_has_the_same_key_and_names)
 {
     struct cert ca = create_ca(), old = create_server(&ca), new = {};
     struct cert_info before, after;
-    char *error = NULL;
+    char *error = nullptr;
 
     new.certificate =
-        cert_add_hosts(old.certificate, &ca, 20 * DAY_S, NULL, 0, &error);
-    ck_assert_msg(new.certificate != NULL, "%s", error);
+        cert_add_hosts(old.certificate, &ca, 20 * DAY_S, nullptr, 0, &error);
+    ck_assert_msg(new.certificate != nullptr, "%s", error);
     ck_assert_int_eq(
         verify(new.certificate, ca.certificate, X509_PURPOSE_SSL_SERVER),
         X509_V_OK);
@@ -191,11 +191,11 @@ TEST(renewed_certificate_has_the_same_key_and_names)
 TEST(certificates_outlive_the_renewal_of_their_ca)
 {
     struct cert ca = create_ca(), client = create_client(&ca, DAY_S);
-    char *error = NULL;
+    char *error = nullptr;
     char *renewed =
-        cert_add_hosts(ca.certificate, &ca, 200 * DAY_S, NULL, 0, &error);
+        cert_add_hosts(ca.certificate, &ca, 200 * DAY_S, nullptr, 0, &error);
 
-    ck_assert_msg(renewed != NULL, "%s", error);
+    ck_assert_msg(renewed != nullptr, "%s", error);
     ck_assert_int_eq(
         verify(client.certificate, renewed, X509_PURPOSE_SSL_CLIENT),
         X509_V_OK);
@@ -208,10 +208,10 @@ TEST(certificate_of_another_ca_is_not_renewed)
 {
     struct cert ca = create_ca(), other = create_ca();
     struct cert client = create_client(&ca, DAY_S);
-    char *error = NULL;
+    char *error = nullptr;
 
     ck_assert_ptr_null(
-        cert_add_hosts(client.certificate, &other, DAY_S, NULL, 0, &error));
+        cert_add_hosts(client.certificate, &other, DAY_S, nullptr, 0, &error));
     ck_assert_str_eq(error, "the certificate was signed by a different issuer");
     free(error);
     cert_release(&client);
@@ -228,7 +228,7 @@ TEST(only_a_valid_ca_signs)
     struct cert expired = create((struct cert_request){.uses = CERT_CA,
                                                        .common_name = "old",
                                                        .valid_s = -1},
-                                 NULL);
+                                 nullptr);
     char *error;
 
     error = create_error(r, &client);
@@ -281,7 +281,7 @@ TEST(certificate_can_be_read)
 {
     struct cert ca = create_ca(), server = create_server(&ca);
     struct cert_info i;
-    char *error = NULL;
+    char *error = nullptr;
 
     ck_assert(cert_read(server.certificate, &i, &error));
     ck_assert_str_eq(i.subject, "O=test");
@@ -289,8 +289,8 @@ TEST(certificate_can_be_read)
     ck_assert_str_eq(i.hosts,
                      "n1.example.org, *.pawl.example, 10.0.0.1, fd00::1");
     ck_assert_uint_eq(i.uses, CERT_SERVER);
-    ck_assert_int_lt(i.begins, (int64_t)time(NULL));
-    ck_assert_int_gt(i.ends, (int64_t)time(NULL) + 9 * DAY_S);
+    ck_assert_int_lt(i.begins, (int64_t)time(nullptr));
+    ck_assert_int_gt(i.ends, (int64_t)time(nullptr) + 9 * DAY_S);
     cert_info_release(&i);
     ck_assert(!cert_read(server.key, &i, &error));
     ck_assert_str_eq(error, "no PEM certificate found");
@@ -301,5 +301,5 @@ TEST(certificate_can_be_read)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

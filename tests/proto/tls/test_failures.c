@@ -26,7 +26,7 @@ static bool may_fail(const char *file)
                                         "/x509_vpm.c"};
 
     for (size_t i = 0; i < ARRAY_LENGTH(files); i++) {
-        if (file != NULL && strstr(file, files[i]) != NULL) {
+        if (file != nullptr && strstr(file, files[i]) != nullptr) {
             return true;
         }
     }
@@ -38,14 +38,14 @@ static void *failing_realloc(void *block, size_t size, const char *file,
 {
     (void)line;
     if (is_client_running && may_fail(file) && --countdown == 0) {
-        return NULL;
+        return nullptr;
     }
     return realloc(block, size);
 }
 
 static void *failing_malloc(size_t size, const char *file, int line)
 {
-    return failing_realloc(NULL, size, file, line);
+    return failing_realloc(nullptr, size, file, line);
 }
 
 /* Returns true if the client completes the handshake. */
@@ -60,7 +60,7 @@ static bool handshake(struct tls *client, struct tls *server, const char *host)
         struct buffer records = {};
         uint8_t *data;
 
-        tls_encrypt(ends[from], NULL, 0, &records);
+        tls_encrypt(ends[from], nullptr, 0, &records);
         data = mem_alloc(records.size + TLS_RECORD_BYTES, 1);
         is_client_running = from == 1;
         (void)tls_decrypt(ends[!from], records.data, records.size, data);
@@ -69,7 +69,7 @@ static bool handshake(struct tls *client, struct tls *server, const char *host)
         buffer_release(&records);
     }
     is_open = tls_is_open(ends[0]);
-    ck_assert(is_open || tls_error(ends[0]) != NULL);
+    ck_assert(is_open || tls_error(ends[0]) != nullptr);
     tls_session_free(ends[1]);
     tls_session_free(ends[0]);
     return is_open;
@@ -92,11 +92,11 @@ TEST(failed_allocation_gives_an_error_and_skips_no_check,
     };
     struct cert cert;
     struct tls *server;
-    char *error = NULL;
+    char *error = nullptr;
     bool is_open = false;
     long n = 0;
 
-    ck_assert(cert_create(&request, NULL, &cert, &error));
+    ck_assert(cert_create(&request, nullptr, &cert, &error));
     server = tls_context_new(
         &(struct tls_config){.cert = cert.certificate, .key = cert.key},
         &error);
@@ -108,15 +108,15 @@ TEST(failed_allocation_gives_an_error_and_skips_no_check,
         client = tls_context_new(
             &(struct tls_config){.check = TLS_CHECK_CA, .ca = cert.certificate},
             &error);
-        ck_assert((client == NULL) == (error != NULL));
-        is_open = client != NULL && handshake(client, server, hosts[_i].host);
+        ck_assert((client == nullptr) == (error != nullptr));
+        is_open = client != nullptr && handshake(client, server, hosts[_i].host);
         is_client_running = false;
         ck_assert_msg(!is_open || hosts[_i].is_accepted,
                       "accepted after allocation %ld has failed", n);
         ck_assert_uint_eq(ERR_peek_error(), 0);
         tls_context_free(client);
         free(error);
-        error = NULL;
+        error = nullptr;
     } while (countdown <= 0); /* until a round has no failure */
     ck_assert_int_gt(n, 10);
     ck_assert(is_open == hosts[_i].is_accepted);
@@ -137,5 +137,5 @@ int main(void)
                                   plain_free)) {
         return 1;
     }
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -49,64 +49,64 @@ static const struct setup {
     const char *host; /* NULL: a.test */
 } setups[] = {
     /* clang-format off */
-    {"only an intermediate CA is trusted", true, true, "L", "I", {LEAF('I', HOST)}, NULL},
-    {"the same, and the whole chain is sent", true, true, "LKIR", "I", {LEAF('K', HOST)}, NULL},
-    {"another intermediate CA of the root", false, false, "LJR", "I", {LEAF('J', HOST)}, NULL},
-    {"the root of a trusted intermediate CA", false, false, "LR", "I", {LEAF('R', HOST)}, NULL},
-    {"the certificate itself is trusted", true, true, "L", "L", {LEAF('I', HOST)}, NULL},
+    {"only an intermediate CA is trusted", true, true, "L", "I", {LEAF('I', HOST)}, nullptr},
+    {"the same, and the whole chain is sent", true, true, "LKIR", "I", {LEAF('K', HOST)}, nullptr},
+    {"another intermediate CA of the root", false, false, "LJR", "I", {LEAF('J', HOST)}, nullptr},
+    {"the root of a trusted intermediate CA", false, false, "LR", "I", {LEAF('R', HOST)}, nullptr},
+    {"the certificate itself is trusted", true, true, "L", "L", {LEAF('I', HOST)}, nullptr},
     {"a trusted certificate that is no CA signs", false, false, "L", "X",
-     {{'X', 'X', 'R', 'e', HOST, VALID}, LEAF('X', HOST)}, NULL},
+     {{'X', 'X', 'R', 'e', HOST, VALID}, LEAF('X', HOST)}, nullptr},
     {"a certificate that is no CA signs", false, false, "LX", "R",
-     {{'X', 'X', 'R', 'e', HOST, VALID}, LEAF('X', HOST)}, NULL},
+     {{'X', 'X', 'R', 'e', HOST, VALID}, LEAF('X', HOST)}, nullptr},
     {"the trusted intermediate CA has expired", false, false, "L", "X",
-     {{'X', 'X', 'R', 'e', CA, EXPIRED}, LEAF('X', HOST)}, NULL},
-    {"a chain in any order, with others", true, true, "LRJIKI", "R", {LEAF('K', HOST)}, NULL},
+     {{'X', 'X', 'R', 'e', CA, EXPIRED}, LEAF('X', HOST)}, nullptr},
+    {"a chain in any order, with others", true, true, "LRJIKI", "R", {LEAF('K', HOST)}, nullptr},
     {"two CAs have the same name", true, true, "L", "RX",
-     {{'X', 'R', 'X', 'e', CA, VALID}, LEAF('X', HOST)}, NULL},
+     {{'X', 'R', 'X', 'e', CA, VALID}, LEAF('X', HOST)}, nullptr},
     {"the same, in the other order", true, true, "L", "XR",
-     {{'X', 'R', 'X', 'e', CA, VALID}, LEAF('X', HOST)}, NULL},
+     {{'X', 'R', 'X', 'e', CA, VALID}, LEAF('X', HOST)}, nullptr},
     {"an unknown CA has the name of ours", false, false, "LX", "R",
-     {{'X', 'R', 'X', 'e', CA, VALID}, LEAF('X', HOST)}, NULL},
+     {{'X', 'R', 'X', 'e', CA, VALID}, LEAF('X', HOST)}, nullptr},
     {"the expired certificate of the CA is still there", true, true, "L", "XR",
-     {{'X', 'R', 'X', 'R', CA, EXPIRED}, LEAF('R', HOST)}, NULL},
+     {{'X', 'R', 'X', 'R', CA, EXPIRED}, LEAF('R', HOST)}, nullptr},
     {"an expired copy of the CA follows the valid one", true, true, "L", "RX",
-     {{'X', 'R', 'X', 'R', CA, EXPIRED}, LEAF('R', HOST)}, NULL},
+     {{'X', 'R', 'X', 'R', CA, EXPIRED}, LEAF('R', HOST)}, nullptr},
     {"a future copy of the CA precedes the valid one", true, true, "L", "XR",
-     {{'X', 'R', 'X', 'R', CA, NOT_YET_VALID}, LEAF('R', HOST)}, NULL},
+     {{'X', 'R', 'X', 'R', CA, NOT_YET_VALID}, LEAF('R', HOST)}, nullptr},
     {"a future copy of the CA follows the valid one", true, true, "L", "RX",
-     {{'X', 'R', 'X', 'R', CA, NOT_YET_VALID}, LEAF('R', HOST)}, NULL},
+     {{'X', 'R', 'X', 'R', CA, NOT_YET_VALID}, LEAF('R', HOST)}, nullptr},
     {"the only copy of the CA is not valid yet", false, false, "L", "X",
-     {{'X', 'R', 'X', 'R', CA, NOT_YET_VALID}, LEAF('R', HOST)}, NULL},
+     {{'X', 'R', 'X', 'R', CA, NOT_YET_VALID}, LEAF('R', HOST)}, nullptr},
     {"the CA was renewed with another serial number", true, true, "L", "X",
      {{'X', 'R', 'X', 'R', CA KEY_IDS, VALID},
-      LEAF('R', HOST "authorityKeyIdentifier=keyid,issuer:always")}, NULL},
+      LEAF('R', HOST "authorityKeyIdentifier=keyid,issuer:always")}, nullptr},
     {"a root without extensions", true, true, "L", "X",
-     {{'X', 'X', 'X', 'e', NULL, VALID}, LEAF('X', HOST)}, NULL},
-    {"no extensions", false, true, "L", "R", {LEAF('R', NULL)}, NULL},
+     {{'X', 'X', 'X', 'e', nullptr, VALID}, LEAF('X', HOST)}, nullptr},
+    {"no extensions", false, true, "L", "R", {LEAF('R', nullptr)}, nullptr},
     {"a key usage without signatures", true, true, "L", "R",
-     {LEAF('R', HOST "keyUsage=dataEncipherment")}, NULL},
-    {"Netscape's type", true, true, "L", "R", {LEAF('R', HOST "nsCertType=email")}, NULL},
+     {LEAF('R', HOST "keyUsage=dataEncipherment")}, nullptr},
+    {"Netscape's type", true, true, "L", "R", {LEAF('R', HOST "nsCertType=email")}, nullptr},
     {"a CRL distribution point with an issuer but no name", true, true, "L", "R",
-     {LEAF('R', HOST "crlDistributionPoints=DER:30073005a203860178")}, NULL},
+     {LEAF('R', HOST "crlDistributionPoints=DER:30073005a203860178")}, nullptr},
     {"any extended key usage", true, true, "L", "R",
-     {LEAF('R', HOST "extendedKeyUsage=anyExtendedKeyUsage")}, NULL},
+     {LEAF('R', HOST "extendedKeyUsage=anyExtendedKeyUsage")}, nullptr},
     {"for servers only", true, false, "L", "R",
-     {LEAF('R', HOST "extendedKeyUsage=serverAuth")}, NULL},
+     {LEAF('R', HOST "extendedKeyUsage=serverAuth")}, nullptr},
     {"for clients only", false, true, "L", "R",
-     {LEAF('R', HOST "extendedKeyUsage=clientAuth")}, NULL},
+     {LEAF('R', HOST "extendedKeyUsage=clientAuth")}, nullptr},
     {"a CA for clients only", false, true, "LX", "R",
-     {{'X', 'X', 'R', 'e', CA "extendedKeyUsage=clientAuth", VALID}, LEAF('X', HOST)}, NULL},
+     {{'X', 'X', 'R', 'e', CA "extendedKeyUsage=clientAuth", VALID}, LEAF('X', HOST)}, nullptr},
     {"name constraints do not apply to a common name", false, true, "LX", "R",
      {{'X', 'X', 'R', 'e', CA "nameConstraints=permitted;DNS:test", VALID},
-      LEAF('X', "extendedKeyUsage=clientAuth")}, NULL},
+      LEAF('X', "extendedKeyUsage=clientAuth")}, nullptr},
     {"RSA with 1024 bits", true, true, "L", "X",
-     {{'X', 'X', 'X', 'r', CA, VALID}, {'L', 'L', 'X', 'r', HOST, VALID}}, NULL},
+     {{'X', 'X', 'X', 'r', CA, VALID}, {'L', 'L', 'X', 'r', HOST, VALID}}, nullptr},
     {"a CA with RSA of 512 bits", false, false, "L", "X",
-     {{'X', 'X', 'X', 's', CA, VALID}, LEAF('X', HOST)}, NULL},
+     {{'X', 'X', 'X', 's', CA, VALID}, LEAF('X', HOST)}, nullptr},
     {"Ed25519 and P-521", true, true, "L", "X",
-     {{'X', 'X', 'X', 'p', CA, VALID}, {'L', 'L', 'X', 'd', HOST, VALID}}, NULL},
+     {{'X', 'X', 'X', 'p', CA, VALID}, {'L', 'L', 'X', 'd', HOST, VALID}}, nullptr},
     {"a wildcard before one label", true, true, "L", "R",
-     {LEAF('R', "subjectAltName=DNS:*.test")}, NULL},
+     {LEAF('R', "subjectAltName=DNS:*.test")}, nullptr},
     {"a wildcard is one label", false, true, "L", "R",
      {LEAF('R', "subjectAltName=DNS:*.a.test")}, "c.b.a.test"},
     {"a wildcard is a whole label", false, true, "L", "R",
@@ -116,7 +116,7 @@ static const struct setup {
     {"another host name of one letter", false, true, "L", "R",
      {LEAF('R', "subjectAltName=DNS:a")}, "b"},
     {"a wildcard for another domain", false, true, "L", "R",
-     {LEAF('R', "subjectAltName=DNS:*.other")}, NULL},
+     {LEAF('R', "subjectAltName=DNS:*.other")}, nullptr},
     {"an address", true, true, "L", "R", {LEAF('R', "subjectAltName=IP:10.0.0.1")}, "10.0.0.1"},
     {"another address", false, true, "L", "R",
      {LEAF('R', "subjectAltName=IP:10.0.0.1")}, "10.0.0.2"},
@@ -145,7 +145,7 @@ static EVP_PKEY *new_key(char type)
     case 's':
         return EVP_RSA_gen(512);
     case 'd':
-        return EVP_PKEY_Q_keygen(NULL, NULL, "ED25519");
+        return EVP_PKEY_Q_keygen(nullptr, nullptr, "ED25519");
     default:
         EVP_PKEY_up_ref(keys[(int)type]);
         return keys[(int)type];
@@ -159,12 +159,12 @@ static void add_extensions(X509 *x, X509 *issuer, const char *list)
     X509V3_CTX context;
 
     X509_set_version(x, X509_VERSION_3);
-    X509V3_set_ctx(&context, issuer, x, NULL, NULL, 0);
-    while ((value = strsep(&rest, "|")) != NULL && *value != '\0') {
+    X509V3_set_ctx(&context, issuer, x, nullptr, nullptr, 0);
+    while ((value = strsep(&rest, "|")) != nullptr && *value != '\0') {
         const char *name = strsep(&value, "=");
-        X509_EXTENSION *e = X509V3_EXT_conf(NULL, &context, name, value);
+        X509_EXTENSION *e = X509V3_EXT_conf(nullptr, &context, name, value);
 
-        ck_assert_msg(e != NULL, "%s", name);
+        ck_assert_msg(e != nullptr, "%s", name);
         X509_add_ext(x, e, -1);
         X509_EXTENSION_free(e);
     }
@@ -189,9 +189,9 @@ static void create(const struct spec *s)
     X509_set_subject_name(x, subject);
     X509_NAME_free(subject);
     X509_set_issuer_name(x, X509_get_subject_name(issuer));
-    X509_time_adj_ex(X509_getm_notBefore(x), days[s->validity].from, 0, NULL);
-    X509_time_adj_ex(X509_getm_notAfter(x), days[s->validity].until, 0, NULL);
-    if (s->extensions != NULL) {
+    X509_time_adj_ex(X509_getm_notBefore(x), days[s->validity].from, 0, nullptr);
+    X509_time_adj_ex(X509_getm_notAfter(x), days[s->validity].until, 0, nullptr);
+    if (s->extensions != nullptr) {
         add_extensions(x, issuer, s->extensions);
     }
     ck_assert_int_gt(X509_sign(x, keys[(int)s->issuer], EVP_sha256()), 0);
@@ -213,8 +213,8 @@ static void teardown(void)
     for (size_t i = 0; i < ARRAY_LENGTH(certs); i++) {
         X509_free(certs[i]);
         EVP_PKEY_free(keys[i]);
-        certs[i] = NULL;
-        keys[i] = NULL;
+        certs[i] = nullptr;
+        keys[i] = nullptr;
     }
 }
 
@@ -226,12 +226,12 @@ static char *pem_of(const char *ids, EVP_PKEY *key)
     char *data, *text;
     long size;
 
-    if (key != NULL && EVP_PKEY_is_a(key, "EC")) {
+    if (key != nullptr && EVP_PKEY_is_a(key, "EC")) {
         PEM_write_bio_Parameters(out, key);
     }
-    if (key != NULL &&
-        !PEM_write_bio_PrivateKey_traditional(out, key, NULL, NULL, 0, 0, 0)) {
-        PEM_write_bio_PrivateKey(out, key, NULL, NULL, 0, NULL, NULL);
+    if (key != nullptr &&
+        !PEM_write_bio_PrivateKey_traditional(out, key, nullptr, nullptr, 0, 0, 0)) {
+        PEM_write_bio_PrivateKey(out, key, nullptr, nullptr, 0, nullptr, nullptr);
     }
     for (; *ids != '\0'; ids++) {
         BIO_puts(out, "a comment\n");
@@ -248,7 +248,7 @@ static void carry(struct tls_session *from, struct tls_session *to)
     struct buffer records = {};
     uint8_t *data;
 
-    tls_encrypt(from, NULL, 0, &records);
+    tls_encrypt(from, nullptr, 0, &records);
     data = mem_alloc(records.size + TLS_RECORD_BYTES, 1);
     ck_assert_int_le(tls_decrypt(to, records.data, records.size, data), 0);
     free(data);
@@ -259,10 +259,10 @@ static void carry(struct tls_session *from, struct tls_session *to)
 static bool connects(const struct tls_config *server,
                      const struct tls_config *client, const char *host)
 {
-    char *error = NULL;
+    char *error = nullptr;
     struct tls *s = tls_context_new(server, &error);
-    struct tls *c = s != NULL ? tls_context_new(client, &error) : NULL;
-    bool ok = c != NULL;
+    struct tls *c = s != nullptr ? tls_context_new(client, &error) : nullptr;
+    bool ok = c != nullptr;
 
     if (ok) {
         struct tls_session *a = tls_connect(c, host), *b = tls_accept(s);
@@ -273,7 +273,7 @@ static bool connects(const struct tls_config *server,
         }
         ok = tls_is_open(a) && tls_is_open(b);
         snprintf(client_name, sizeof(client_name), "%s",
-                 ok && tls_peer_name(b) != NULL ? tls_peer_name(b) : "");
+                 ok && tls_peer_name(b) != nullptr ? tls_peer_name(b) : "");
         tls_session_free(a);
         tls_session_free(b);
     }
@@ -287,13 +287,13 @@ TEST(certificates_are_accepted_as_etcd_accepts_them,
      .runs = ARRAY_LENGTH(setups))
 {
     const struct setup *row = &setups[_i];
-    const char *host = row->host != NULL ? row->host : "a.test";
+    const char *host = row->host != nullptr ? row->host : "a.test";
     char *own, *other, *ca;
 
     create_all(row->more);
     own = pem_of(row->sent, keys['L']);
     other = pem_of("J", keys['J']);
-    ca = pem_of(row->trusted, NULL);
+    ca = pem_of(row->trusted, nullptr);
     const struct tls_config shows = {.cert = own, .key = own};
     const struct tls_config checks = {
         .check = TLS_CHECK_CA, .ca = ca, .cert = other, .key = other};
@@ -345,7 +345,7 @@ TEST(client_has_a_name_only_if_its_common_name_is_well_formed,
     create_with_subject(row);
     client.cert = client.key = own = pem_of("L", keys['L']);
     server.cert = server.key = other = pem_of("J", keys['J']);
-    server.ca = ca = pem_of("R", NULL);
+    server.ca = ca = pem_of("R", nullptr);
     ck_assert_msg(connects(&server, &client, "a.test"), "%s", row->why);
     ck_assert_str_eq(client_name, row->user);
     server.names = "root";
@@ -399,5 +399,5 @@ TEST(cipher_lists_are_accepted_as_etcd_accepts_them,
 
 int main(void)
 {
-    return suite_run(NULL, teardown);
+    return suite_run(nullptr, teardown);
 }

@@ -24,21 +24,21 @@ static struct cert new_identity(const char *host)
         .valid_s = 3600,
     };
     struct cert c;
-    char *error = NULL;
+    char *error = nullptr;
 
-    ck_assert_msg(cert_create(&request, NULL, &c, &error), "%s", error);
+    ck_assert_msg(cert_create(&request, nullptr, &c, &error), "%s", error);
     return c;
 }
 
 static struct cert new_ca(void)
 {
     struct cert c;
-    char *error = NULL;
+    char *error = nullptr;
 
     ck_assert_msg(cert_create(&(struct cert_request){.uses = CERT_CA,
                                                      .common_name = "ca",
                                                      .valid_s = 3600},
-                              NULL, &c, &error),
+                              nullptr, &c, &error),
                   "%s", error);
     return c;
 }
@@ -64,7 +64,7 @@ static void carry(struct tls_session *from, struct tls_session *to)
     struct buffer records = {};
     uint8_t *data;
 
-    tls_encrypt(from, NULL, 0, &records);
+    tls_encrypt(from, nullptr, 0, &records);
     data = mem_alloc(records.size + TLS_RECORD_BYTES, 1);
     ck_assert_int_le(tls_decrypt(to, records.data, records.size, data), 0);
     free(data);
@@ -84,7 +84,7 @@ static void run_handshake(struct pair *p, struct tls *server,
 
 static bool is_up(const struct tls_session *s)
 {
-    return tls_is_open(s) && tls_error(s) == NULL;
+    return tls_is_open(s) && tls_error(s) == nullptr;
 }
 
 static void pair_release(struct pair *p)
@@ -123,7 +123,7 @@ TEST(client_checks_the_issuer_and_the_name_of_the_certificate,
     run_handshake(&p, s, c, servers[_i].host);
     ck_assert_msg(is_up(p.client) == servers[_i].ok, "%s: %s", servers[_i].why,
                   tls_error(p.client));
-    ck_assert((tls_error(p.client) == NULL) == servers[_i].ok);
+    ck_assert((tls_error(p.client) == nullptr) == servers[_i].ok);
     pair_release(&p);
     tls_context_free(s);
     tls_context_free(c);
@@ -193,7 +193,7 @@ TEST(each_side_gets_the_key_of_the_other_side)
 static X509 *parse(const char *certificate)
 {
     BIO *in = BIO_new_mem_buf(certificate, -1);
-    X509 *x = PEM_read_bio_X509(in, NULL, NULL, NULL);
+    X509 *x = PEM_read_bio_X509(in, nullptr, nullptr, nullptr);
 
     BIO_free(in);
     return x;
@@ -205,9 +205,9 @@ static struct buffer create_list(const struct cert *ca, const char *certificate,
 {
     X509 *issuer = parse(ca->certificate);
     X509_CRL *list = X509_CRL_new();
-    ASN1_TIME *past = X509_gmtime_adj(NULL, -100);
+    ASN1_TIME *past = X509_gmtime_adj(nullptr, -100);
     BIO *key = BIO_new_mem_buf(ca->key, -1), *out = BIO_new(BIO_s_mem());
-    EVP_PKEY *k = PEM_read_bio_PrivateKey(key, NULL, NULL, NULL);
+    EVP_PKEY *k = PEM_read_bio_PrivateKey(key, nullptr, nullptr, nullptr);
     struct buffer b = {};
     char *data;
     long size;
@@ -216,7 +216,7 @@ static struct buffer create_list(const struct cert *ca, const char *certificate,
     X509_CRL_set_issuer_name(list, X509_get_subject_name(issuer));
     X509_CRL_set1_lastUpdate(list, past);
     X509_CRL_set1_nextUpdate(list, past); /* it is old */
-    if (certificate != NULL) {
+    if (certificate != nullptr) {
         X509 *x = parse(certificate);
         X509_REVOKED *entry = X509_REVOKED_new();
 
@@ -255,7 +255,7 @@ static void replace_list(const char *name, const struct cert *ca,
 static void replace_by_half(const char *name, const struct cert *ca,
                             const char *certificate)
 {
-    struct buffer both = create_list(ca, NULL, false);
+    struct buffer both = create_list(ca, nullptr, false);
     struct buffer second = create_list(ca, certificate, false);
 
     buffer_append(&both, second.data, second.size / 2);
@@ -278,9 +278,9 @@ static char *try_client(struct tls *server, const struct cert *client)
 
     run_handshake(&p, server, c, "any");
     error =
-        tls_error(p.server) != NULL ? mem_strdup(tls_error(p.server)) : NULL;
-    ck_assert_int_eq(is_up(p.server), error == NULL);
-    ck_assert_int_eq(is_up(p.client), error == NULL);
+        tls_error(p.server) != nullptr ? mem_strdup(tls_error(p.server)) : nullptr;
+    ck_assert_int_eq(is_up(p.server), error == nullptr);
+    ck_assert_int_eq(is_up(p.client), error == nullptr);
     pair_release(&p);
     tls_context_free(c);
     return error;
@@ -368,7 +368,7 @@ TEST(revoked_certificates_are_rejected_as_soon_as_the_list_has_them, .runs = 2)
     char *trusted = write_file(ca.certificate), *list = write_file("");
     struct tls *s;
 
-    replace_list(list, &ca, NULL, is_der);
+    replace_list(list, &ca, nullptr, is_der);
     s = new_tls(&(struct tls_config){.check = TLS_CHECK_CA,
                                      .cert = a.certificate,
                                      .key = a.key,
@@ -399,14 +399,14 @@ static const struct {
     const char *name, *host;   /* of the client */
     bool ok;
 } allowed[] = {
-    {"a,b", NULL, "b", "x.test", true},
-    {"a,b", NULL, "a,b", "x.test", false},
-    {"a,b", NULL, "c", "x.test", false},
-    {NULL, "n1.a.test,10.0.0.1", "c", "n1.a.test", true},
-    {NULL, "n1.a.test,10.0.0.1", "c", "10.0.0.1", true},
-    {NULL, "n1.a.test,10.0.0.1", "c", "*.a.test", true},
-    {NULL, "n1.a.test,10.0.0.1", "c", "10.0.0.2", false},
-    {NULL, "n1.a.test,10.0.0.1", "n1.a.test", "n2.a.test", false},
+    {"a,b", nullptr, "b", "x.test", true},
+    {"a,b", nullptr, "a,b", "x.test", false},
+    {"a,b", nullptr, "c", "x.test", false},
+    {nullptr, "n1.a.test,10.0.0.1", "c", "n1.a.test", true},
+    {nullptr, "n1.a.test,10.0.0.1", "c", "10.0.0.1", true},
+    {nullptr, "n1.a.test,10.0.0.1", "c", "*.a.test", true},
+    {nullptr, "n1.a.test,10.0.0.1", "c", "10.0.0.2", false},
+    {nullptr, "n1.a.test,10.0.0.1", "n1.a.test", "n2.a.test", false},
 };
 
 TEST(only_allowed_names_are_accepted, .runs = ARRAY_LENGTH(allowed))
@@ -423,7 +423,7 @@ TEST(only_allowed_names_are_accepted, .runs = ARRAY_LENGTH(allowed))
 
     if (allowed[_i].ok) {
         ACCEPTED(s, &c);
-    } else if (allowed[_i].names != NULL) {
+    } else if (allowed[_i].names != nullptr) {
         REJECTED(s, &c, "has a common name that is not allowed");
     } else {
         REJECTED(s, &c, "is not valid for this host name or address");
@@ -445,7 +445,7 @@ static void on_reload(void *context, const char *error)
 {
     struct reports *r = context;
 
-    if (error == NULL) {
+    if (error == nullptr) {
         r->n_used++;
     } else {
         r->n_errors++;
@@ -525,7 +525,7 @@ TEST(files_are_read_again_when_their_permissions_change, .runs = 3)
 TEST(unusable_files_are_an_error)
 {
     struct cert a = new_identity("a"), b = new_identity("b");
-    char *error = NULL;
+    char *error = nullptr;
     char *half = mem_strdup(a.certificate);
 
     half[strlen(half) / 2] = '\0';
@@ -547,11 +547,11 @@ TEST(unusable_files_are_an_error)
 TEST(key_of_another_type_than_the_certificate_is_an_error)
 {
     struct cert a = new_identity("a");
-    EVP_PKEY *key = EVP_PKEY_Q_keygen(NULL, NULL, "ED25519");
+    EVP_PKEY *key = EVP_PKEY_Q_keygen(nullptr, nullptr, "ED25519");
     BIO *out = BIO_new(BIO_s_mem());
-    char *text, *error = NULL;
+    char *text, *error = nullptr;
 
-    PEM_write_bio_PrivateKey(out, key, NULL, NULL, 0, NULL, NULL);
+    PEM_write_bio_PrivateKey(out, key, nullptr, nullptr, 0, nullptr, nullptr);
     BIO_write(out, "", 1);
     BIO_get_mem_data(out, &text);
     ck_assert_ptr_null(tls_context_new(
@@ -638,7 +638,7 @@ static void peer_connect(struct peer *p, struct tls *t)
     SSL_set_bio(p->ssl, BIO_new(BIO_s_mem()), BIO_new(BIO_s_mem()));
     while (SSL_connect(p->ssl) != 1 || !tls_is_open(p->server)) {
         receive_at_server(p);
-        tls_encrypt(p->server, NULL, 0, &p->under_way);
+        tls_encrypt(p->server, nullptr, 0, &p->under_way);
         BIO_write(SSL_get_rbio(p->ssl), p->under_way.data,
                   (int)p->under_way.size);
         p->under_way.size = 0;
@@ -720,7 +720,7 @@ TEST(responses_to_key_updates_do_not_pile_up)
     struct peer p;
 
     peer_connect(&p, t);
-    for (int turn = 0; turn < 20000 && tls_error(p.server) == NULL; turn++) {
+    for (int turn = 0; turn < 20000 && tls_error(p.server) == nullptr; turn++) {
         int n;
 
         ck_assert_int_eq(SSL_key_update(p.ssl, SSL_KEY_UPDATE_REQUESTED), 1);
@@ -729,7 +729,7 @@ TEST(responses_to_key_updates_do_not_pile_up)
         ck_assert_int_gt(n, 0);
         (void)tls_decrypt(p.server, records, (size_t)n, data);
     }
-    tls_encrypt(p.server, NULL, 0, &out);
+    tls_encrypt(p.server, nullptr, 0, &out);
     ck_assert_uint_lt(out.size, 100000);
     buffer_release(&out);
     peer_release(&p);
@@ -796,5 +796,5 @@ TEST(changed_record_is_rejected, .runs = 2)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

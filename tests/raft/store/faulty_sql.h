@@ -40,10 +40,10 @@ static int sql_fault_next(int code)
 
 static int sql_fault_repeat(const sqlite3_stmt *q, int real_code)
 {
-    if (q == NULL || q != sql_fault.failed) {
+    if (q == nullptr || q != sql_fault.failed) {
         return real_code;
     }
-    sql_fault.failed = NULL;
+    sql_fault.failed = nullptr;
     return sql_fault.last_code;
 }
 

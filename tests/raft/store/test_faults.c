@@ -101,7 +101,7 @@ static enum raft_store_status (*const operations[])(void) = {
 static void close_store(void)
 {
     raft_store_close(store);
-    store = NULL;
+    store = nullptr;
 }
 
 static void restart(void)
@@ -293,5 +293,5 @@ TEST(F3_salvage_does_not_take_a_failed_read_for_corruption)
 
 int main(void)
 {
-    return suite_run(NULL, close_store);
+    return suite_run(nullptr, close_store);
 }

@@ -27,13 +27,13 @@ static void setup(void)
     (void)snprintf(directory, sizeof directory, "/tmp/test-store-row-XXXXXX");
     ck_assert_ptr_nonnull(mkdtemp(directory));
     (void)snprintf(path, sizeof path, "%s/raft.db", directory);
-    store = NULL;
+    store = nullptr;
 }
 
 static void close_store(void)
 {
     raft_store_close(store);
-    store = NULL;
+    store = nullptr;
 }
 
 static void teardown(void)
@@ -111,7 +111,7 @@ static int64_t sql(const char *text)
     sqlite3_stmt *q;
     int64_t answer = 0;
 
-    ck_assert_int_eq(sqlite3_prepare_v2(db, text, -1, &q, NULL), SQLITE_OK);
+    ck_assert_int_eq(sqlite3_prepare_v2(db, text, -1, &q, nullptr), SQLITE_OK);
     if (sqlite3_step(q) == SQLITE_ROW) {
         answer = sqlite3_column_int64(q, 0);
     }
@@ -169,7 +169,7 @@ TEST(entries_of_a_transaction_share_rows,
         size_t size = mixtures[_i].sizes[i % 3];
 
         entries[i] = (struct raft_entry){
-            i + 1, 1, RAFT_ENTRY_COMMAND, size, size > 0 ? data + i : NULL, 0};
+            i + 1, 1, RAFT_ENTRY_COMMAND, size, size > 0 ? data + i : nullptr, 0};
     }
     open_ok();
     write_ok(&b, 1);
@@ -305,7 +305,7 @@ TEST(F2_changed_byte_of_a_shared_row_is_detected, .runs = 2 * ENTRY_BYTES)
     flip(6, _i, _i % 8);
     open_ok();
     ck_assert_int_eq(raft_store_load(store, &content), RAFT_STORE_CORRUPT);
-    ck_assert_msg(strstr(raft_store_error(store), entry) != NULL, "%s",
+    ck_assert_msg(strstr(raft_store_error(store), entry) != nullptr, "%s",
                   raft_store_error(store));
 }
 
@@ -353,7 +353,7 @@ TEST(F2_F4_changed_lost_or_misplaced_shared_row_is_detected,
     open_ok();
     ck_assert_int_eq(raft_store_load(store, &content), RAFT_STORE_CORRUPT);
     ck_assert_msg(strstr(raft_store_error(store), corruptions[_i].error) !=
-                      NULL,
+                      nullptr,
                   "%s: %s", corruptions[_i].sql, raft_store_error(store));
 }
 

@@ -22,14 +22,14 @@ static void teardown(void)
 
 TEST(empty_value_is_not_null)
 {
-    sqlite3_stmt *insert = NULL;
+    sqlite3_stmt *insert = nullptr;
     int64_t n;
 
     ck_assert_int_eq(sqlite3_prepare_v2(db, "INSERT INTO t VALUES (?, ?)", -1,
-                                        &insert, NULL),
+                                        &insert, nullptr),
                      SQLITE_OK);
-    ck_assert(sql_bind_bytes(insert, 1, NULL, 0));
-    ck_assert(sql_bind_text(insert, 2, NULL, 0));
+    ck_assert(sql_bind_bytes(insert, 1, nullptr, 0));
+    ck_assert(sql_bind_text(insert, 2, nullptr, 0));
     ck_assert(sql_run(insert));
     sqlite3_finalize(insert);
     ck_assert(

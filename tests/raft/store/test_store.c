@@ -27,7 +27,7 @@ static void setup(void)
     (void)snprintf(directory, sizeof directory, "/tmp/test-store-XXXXXX");
     ck_assert_ptr_nonnull(mkdtemp(directory));
     (void)snprintf(path, sizeof path, "%s/raft.db", directory);
-    store = NULL;
+    store = nullptr;
 }
 
 static void remove_file(const char *suffix)
@@ -71,7 +71,7 @@ static void open_ok(void)
 static void close_store(void)
 {
     raft_store_close(store);
-    store = NULL;
+    store = nullptr;
 }
 
 /* Append n entries "data-INDEX", in one transaction: they share a row. */
@@ -80,7 +80,7 @@ static void append(raft_index first, size_t n, raft_term term)
     char data[32][16];
     struct raft_entry entries[32];
     struct raft_hard_state hard_state = {term, 2, first - 1};
-    struct raft_store_batch b = {0, entries, n, &hard_state, NULL};
+    struct raft_store_batch b = {0, entries, n, &hard_state, nullptr};
     enum raft_store_status st;
 
     for (size_t i = 0; i < n; i++) {
@@ -114,12 +114,12 @@ static void load_ok(void)
 static void tamper(const char *sql)
 {
     sqlite3 *db;
-    char *message = NULL;
+    char *message = nullptr;
 
     close_store();
     ck_assert_int_eq(sqlite3_open(path, &db), SQLITE_OK);
-    sqlite3_exec(db, sql, NULL, NULL, &message);
-    ck_assert_msg(message == NULL, "%s", message);
+    sqlite3_exec(db, sql, nullptr, nullptr, &message);
+    ck_assert_msg(message == nullptr, "%s", message);
     ck_assert_int_eq(sqlite3_close(db), SQLITE_OK);
 }
 
@@ -128,7 +128,7 @@ static void tamper(const char *sql)
 TEST(new_store_is_recognized)
 {
     struct raft_hard_state hard_state = {1, 0, 0};
-    struct raft_store_batch b = {0, NULL, 0, &hard_state, NULL};
+    struct raft_store_batch b = {0, nullptr, 0, &hard_state, nullptr};
 
     open_ok();
     ck_assert(raft_store_is_new(store));
@@ -149,11 +149,11 @@ TEST(loaded_entries_equal_written_ones)
     uint64_t high = UINT64_C(0xfffffffffffffff0);
     struct raft_entry entries[] = {
         {1, 1, RAFT_ENTRY_CONFIG, 3, bytes, 0},
-        {2, 1, RAFT_ENTRY_NOOP, 0, NULL, 0},
+        {2, 1, RAFT_ENTRY_NOOP, 0, nullptr, 0},
         {3, high, RAFT_ENTRY_COMMAND, 1, bytes, 0},
     };
     struct raft_hard_state hard_state = {high, high - 1, 2};
-    struct raft_store_batch b = {0, entries, 3, &hard_state, NULL};
+    struct raft_store_batch b = {0, entries, 3, &hard_state, nullptr};
 
     open_ok();
     ck_assert_int_eq(raft_store_write(store, &b, 1), RAFT_STORE_OK);
@@ -184,9 +184,9 @@ TEST(batches_of_one_write_are_applied_in_order)
     struct raft_entry second[] = {
         {2, 2, RAFT_ENTRY_COMMAND, 1, (uint8_t *)"c", 0}};
     struct raft_hard_state one = {1, 1, 0}, two = {2, 0, 1};
-    struct raft_store_batch batches[] = {{0, first, 2, &one, NULL},
-                                         {2, second, 1, &two, NULL},
-                                         {0, NULL, 0, NULL, NULL}};
+    struct raft_store_batch batches[] = {{0, first, 2, &one, nullptr},
+                                         {2, second, 1, &two, nullptr},
+                                         {0, nullptr, 0, nullptr, nullptr}};
     struct raft_store_stats stats;
 
     open_ok();
@@ -560,7 +560,7 @@ TEST(other_page_size_is_rejected)
     open_ok();
     tamper("PRAGMA journal_mode=DELETE; PRAGMA page_size=8192; VACUUM");
     ck_assert_int_ne(open_as(1, 2, true), RAFT_STORE_OK);
-    ck_assert_msg(strstr(error, "page_size") != NULL, "%s", error);
+    ck_assert_msg(strstr(error, "page_size") != nullptr, "%s", error);
 }
 
 /* The power failed right after this step of the file's creation. */
@@ -629,7 +629,7 @@ TEST(F2_F4_changed_lost_or_misplaced_row_is_detected,
     }
     ck_assert_msg(st == RAFT_STORE_CORRUPT, "%s: %s", corruptions[_i].sql,
                   raft_store_status_text(st));
-    ck_assert_msg(strstr(said, corruptions[_i].error) != NULL, "%s", said);
+    ck_assert_msg(strstr(said, corruptions[_i].error) != nullptr, "%s", said);
     ck_assert_ptr_nonnull(strstr(said, path));
 }
 
@@ -859,7 +859,7 @@ TEST(F2_salvage_of_a_file_with_a_corrupt_schema_finds_nothing)
     ck_assert_int_eq(raft_store_checkpoint(store, true), RAFT_STORE_OK);
     close_store();
     f = fopen(path, "r+b");
-    ck_assert(f != NULL && fseek(f, 47, SEEK_SET) == 0 && fputc(68, f) == 68 &&
+    ck_assert(f != nullptr && fseek(f, 47, SEEK_SET) == 0 && fputc(68, f) == 68 &&
               fclose(f) == 0);
     ck_assert_int_eq(open_as(1, 2, false), RAFT_STORE_CORRUPT);
     salvage_ok(false);

@@ -50,7 +50,7 @@ TEST(password_that_is_set_during_a_login_is_checked_again,
 
     sem_init(&hash_may_end, 0, 0);
     set_hash("$2apw");
-    users_start(&x, "/etcdserverpb.Auth/Authenticate", NULL,
+    users_start(&x, "/etcdserverpb.Auth/Authenticate", nullptr,
                 arena_printf(&one_node.arena,
                              "{\"name\":\"anna\",\"password\":\"%s\"}",
                              logins[_i].password));

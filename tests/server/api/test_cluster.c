@@ -16,17 +16,17 @@ static const struct step {
     {ETCD "Add", "\"isLearner\":true,\"peerURLs\"", "http://a:1", false, true},
     {ETCD "Update", "\"peerURLs\"", "http://b:1", false, false},
     {PAWL "Replace", "\"peer_urls\"", "http://c:1", false, true},
-    {ETCD "Remove", "\"unused\"", NULL, false, true},
+    {ETCD "Remove", "\"unused\"", nullptr, false, true},
     {PAWL "Add", "\"is_learner\":true,\"auto_promote\":true,\"peer_urls\"",
      "http://d:1", true, true},
-    {ETCD "Remove", "\"unused\"", NULL, false, true},
+    {ETCD "Remove", "\"unused\"", nullptr, false, true},
     {ETCD "Add", "\"peerURLs\"", "http://e:1", true, true},
 };
 
 static void send_step(struct call *x, const struct step *s, uint64_t id,
                       const char *url)
 {
-    users_call(x, s->method, NULL,
+    users_call(x, s->method, nullptr,
                arena_printf(&one_node.arena,
                             "{\"ID\":\"%ju\",\"id\":\"%ju\",%s:[\"%s\"]}",
                             (uintmax_t)id, (uintmax_t)id, s->fields, url));
@@ -42,16 +42,16 @@ TEST(each_change_is_applied_before_its_response_and_needs_valid_urls)
     for (const struct step *s = steps; s < steps + ARRAY_LENGTH(steps); s++) {
         const Etcdserverpb__MemberListResponse *list;
 
-        if (s->url != NULL) {
+        if (s->url != nullptr) {
             send_step(&x, s, id, "invalid");
             ck_assert_int_eq(x.code, GRPC_INVALID_ARGUMENT);
         }
-        send_step(&x, s, id, s->url != NULL ? s->url : "");
+        send_step(&x, s, id, s->url != nullptr ? s->url : "");
         ck_assert_msg(x.closed && x.code == GRPC_OK, "%s", x.text);
-        ck_assert_uint_eq(ms->n, 1 + (s->url != NULL));
+        ck_assert_uint_eq(ms->n, 1 + (s->url != nullptr));
         /* In each response type, the header is the first field. */
         ck_assert(((Etcdserverpb__MemberAddResponse *)x.message)->header);
-        if (s->url == NULL) {
+        if (s->url == nullptr) {
             continue;
         }
         ck_assert((ms->list[1].id != id) == s->is_new);
@@ -60,7 +60,7 @@ TEST(each_change_is_applied_before_its_response_and_needs_valid_urls)
         ck_assert(!s->is_new ||
                   ((Etcdserverpb__MemberAddResponse *)x.message)->member->id ==
                       id);
-        users_call(&x, ETCD "List", NULL, "{\"linearizable\":true}");
+        users_call(&x, ETCD "List", nullptr, "{\"linearizable\":true}");
         list = (const void *)x.message;
         ck_assert(list->members[1]->id == id && list->members[1]->islearner);
         ck_assert_str_eq(list->members[1]->peerurls[0], s->url);
@@ -76,9 +76,9 @@ TEST(promotion_of_an_unknown_member_or_a_voter_is_rejected)
 {
     struct call x;
 
-    users_call(&x, ETCD "Promote", NULL, "{\"ID\":9}");
+    users_call(&x, ETCD "Promote", nullptr, "{\"ID\":9}");
     ck_assert_str_eq(x.text, status_text(ST_MEMBER_NOT_FOUND));
-    users_call(&x, ETCD "Promote", NULL, "{\"ID\":1}");
+    users_call(&x, ETCD "Promote", nullptr, "{\"ID\":1}");
     ck_assert_str_eq(x.text, status_text(ST_MEMBER_NOT_LEARNER));
 }
 
@@ -87,9 +87,9 @@ TEST(only_a_linearizable_list_needs_a_leader,
 {
     struct call x;
 
-    users_call(&x, ETCD "List", NULL, "{}");
+    users_call(&x, ETCD "List", nullptr, "{}");
     ck_assert_int_eq(x.n_messages, 1);
-    users_call(&x, ETCD "List", NULL, "{\"linearizable\":true}");
+    users_call(&x, ETCD "List", nullptr, "{\"linearizable\":true}");
     ck_assert_int_eq(x.n_messages, 0);
 }
 
@@ -99,7 +99,7 @@ static bool is_listed_as(const struct member *self)
     struct call x;
 
     users_call(&x, ETCD "List",
-               auth_is_enabled(applier_auth(one_node.applier)) ? "root" : NULL,
+               auth_is_enabled(applier_auth(one_node.applier)) ? "root" : nullptr,
                "{}");
     m = ((const Etcdserverpb__MemberListResponse *)x.message)->members[0];
     return strcmp(m->name, self->name) == 0 &&

@@ -89,5 +89,5 @@ TEST(watch_of_an_unknown_service_stays_open)
 
 int main(void)
 {
-    return suite_run(NULL, one_node_teardown);
+    return suite_run(nullptr, one_node_teardown);
 }

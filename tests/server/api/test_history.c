@@ -24,7 +24,7 @@ static void show(const ProtobufCMessage *m)
         for (size_t i = 0; i < rs->n_changes; i++) {
             const Pawl__V1__Change *c = rs->changes[i];
 
-            ck_assert(c->deleted ? c->kv == NULL
+            ck_assert(c->deleted ? c->kv == nullptr
                                  : c->kv->mod_revision == c->revision);
             fprintf(f, "%" PRId64 " %" PRId64 " %s %.*s, ", c->revision,
                     c->time, c->user, c->deleted ? 1 : (int)c->kv->value.len,

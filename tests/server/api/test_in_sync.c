@@ -39,10 +39,10 @@ static void start_with(struct call *c, const char *metadata, const char *method,
                        const char *request)
 {
     call_metadata[0] = metadata;
-    call_metadata[1] = metadata == NULL                     ? NULL
+    call_metadata[1] = metadata == nullptr                     ? nullptr
                        : strcmp(metadata, "hasleader") == 0 ? "true"
                                                             : "100";
-    users_start(c, method, NULL, request);
+    users_start(c, method, nullptr, request);
     one_node_settle();
 }
 
@@ -104,7 +104,7 @@ TEST(stream_without_hasleader_goes_on_while_others_are_rejected)
 {
     struct call with, without;
 
-    start_with(&without, NULL, WATCH, CREATE);
+    start_with(&without, nullptr, WATCH, CREATE);
     start_with(&with, "hasleader", KEEP_ALIVE, "{\"ID\":1}");
     leader_commit++;
     pass_ms(STALE_MS);
@@ -159,7 +159,7 @@ TEST(progress_request_without_a_watch_does_not_wait_for_a_read_index)
 static const struct {
     const char *metadata, *method, *request;
 } renewals[] = {
-    {NULL, RENEW, "{\"leases\":[1]}"},
+    {nullptr, RENEW, "{\"leases\":[1]}"},
     {"hasleader", KEEP_ALIVE, "{\"ID\":1}"},
 };
 
@@ -181,7 +181,7 @@ TEST(renewal_at_an_idle_member_waits_for_a_read_index)
     struct call c;
 
     pass_ms(10000);
-    start_with(&c, NULL, RENEW, "{\"leases\":[1]}");
+    start_with(&c, nullptr, RENEW, "{\"leases\":[1]}");
     one_node_until(one_node.read_index != 0);
     ck_assert_uint_eq(one_node.forwarded, 0);
     one_node_receive_read_index(leader_commit);
@@ -194,7 +194,7 @@ TEST(result_of_a_renewal_is_withheld_if_the_member_is_no_longer_in_sync)
     Pawl__Peer__V1__ForwardResult result = PAWL__PEER__V1__FORWARD_RESULT__INIT;
     struct call c;
 
-    start_with(&c, NULL, RENEW, "{\"leases\":[1]}");
+    start_with(&c, nullptr, RENEW, "{\"leases\":[1]}");
     one_node_until(one_node.forwarded != 0);
     one_node.slept_ms += 3000;
     result.request = one_node.forwarded;
@@ -212,7 +212,7 @@ TEST(E5_partial_result_of_a_renewal_is_withheld_too)
     Pawl__Peer__V1__ForwardResult result = PAWL__PEER__V1__FORWARD_RESULT__INIT;
     struct call c;
 
-    start_with(&c, NULL, RENEW, "{\"leases\":[1,2]}");
+    start_with(&c, nullptr, RENEW, "{\"leases\":[1,2]}");
     one_node_until(one_node.api->keep_alives.n_started == 2);
     result.request = node_newest_lease_query(one_node.node)->request;
     result.ttl = result.granted_ttl = 7;
@@ -229,7 +229,7 @@ TEST(idle_member_is_serving_unless_it_lags, .runs = 2)
 
     leader_commit += (raft_index)_i;
     pass_ms(10000);
-    start_with(&c, NULL, "/grpc.health.v1.Health/Check", "{}");
+    start_with(&c, nullptr, "/grpc.health.v1.Health/Check", "{}");
     wait_until(c.closed, pass_ms(50));
     ck_assert_int_eq(c.health->status,
                      _i == 0 ? STATUS(SERVING) : STATUS(NOT_SERVING));
@@ -239,7 +239,7 @@ TEST(health_watch_reports_a_lag)
 {
     struct call c;
 
-    start_with(&c, NULL, "/grpc.health.v1.Health/Watch", "{}");
+    start_with(&c, nullptr, "/grpc.health.v1.Health/Watch", "{}");
     pass_ms(5000);
     ck_assert_int_eq(c.n_messages, 1);
     leader_commit++;

@@ -189,7 +189,7 @@ TEST(J06_a_response_stops_at_the_share_of_its_connection)
     memory->peak = 0;
     call_start(&q, KV "Range", &rq.base);
     ck_assert_int_eq(call_wait(&q), GRPC_RESOURCE_EXHAUSTED);
-    ck_assert_msg(strstr(q.text, "the response needs") != NULL, "%s", q.text);
+    ck_assert_msg(strstr(q.text, "the response needs") != nullptr, "%s", q.text);
     ck_assert_uint_gt(memory->peak, 1 << 20);
     ck_assert_uint_lt(memory->peak, 3 << 20);
 }
@@ -568,8 +568,8 @@ static void on_piece(struct call *c)
     const Etcdserverpb__RangeResponse *rs = c->piece->range_response;
 
     ck_assert(!q->has_header); /* Only the last piece has the header. */
-    ck_assert(rs->header != NULL || rs->count == 0);
-    q->has_header = rs->header != NULL;
+    ck_assert(rs->header != nullptr || rs->count == 0);
+    q->has_header = rs->header != nullptr;
     buffer_reserve(&q->packed, protobuf_c_message_get_packed_size(&rs->base));
     q->packed.size +=
         protobuf_c_message_pack(&rs->base, q->packed.data + q->packed.size);
@@ -696,9 +696,9 @@ TEST(RST1_unsupported_options_are_rejected_as_in_etcd)
         int64_t min_mod;
         const char *text; /* NULL: it is served */
     } rows[] = {
-        {0, 0, 0, NULL},
-        {1, 0, 0, NULL},
-        {0, 2, 0, NULL}, /* a target without an order */
+        {0, 0, 0, nullptr},
+        {1, 0, 0, nullptr},
+        {0, 2, 0, nullptr}, /* a target without an order */
         {2, 0, 0, "RangeStream does not support custom sort orders"},
         {1, 2, 0, "RangeStream does not support custom sort orders"},
         {0, 0, 1, "RangeStream does not support revision filters"},
@@ -714,8 +714,8 @@ TEST(RST1_unsupported_options_are_rejected_as_in_etcd)
         rq.min_mod_revision = rows[i].min_mod;
         start_stream(&q, &rq);
         one_node_until(q.call.closed);
-        ck_assert_str_eq(q.call.text, rows[i].text != NULL ? rows[i].text : "");
-        ck_assert_int_eq(q.call.n_messages, rows[i].text == NULL); /* RST3 */
+        ck_assert_str_eq(q.call.text, rows[i].text != nullptr ? rows[i].text : "");
+        ck_assert_int_eq(q.call.n_messages, rows[i].text == nullptr); /* RST3 */
         buffer_release(&q.packed);
     }
 }
@@ -816,7 +816,7 @@ TEST(transaction_may_have_48_nested_levels, .runs = 2)
     }
     call_and_wait(&x, "/etcdserverpb.KV/Txn", &txns[48 + _i].base);
     ck_assert_int_eq(x.code, _i == 0 ? GRPC_OK : GRPC_INVALID_ARGUMENT);
-    ck_assert_int_eq(strstr(x.text, "nested at most 48 levels") != NULL, _i);
+    ck_assert_int_eq(strstr(x.text, "nested at most 48 levels") != nullptr, _i);
 }
 
 int main(void)

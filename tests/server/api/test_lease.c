@@ -13,9 +13,9 @@
 
 static void open_keep_alive(struct call *r, bool requires_leader)
 {
-    static const char *const metadata[] = {"hasleader", "true", NULL};
+    static const char *const metadata[] = {"hasleader", "true", nullptr};
 
-    call_open(r, LEASE "LeaseKeepAlive", requires_leader ? metadata : NULL);
+    call_open(r, LEASE "LeaseKeepAlive", requires_leader ? metadata : nullptr);
 }
 
 static void keep_alive(struct call *r, int64_t id)
@@ -31,7 +31,7 @@ static const struct {
     const char *method, *exact;
     int64_t asked_s, granted_s;
 } grants[] = {
-    {LEASE "LeaseGrant", NULL, 1, 2},   {LEASE "LeaseGrant", "false", 1, 2},
+    {LEASE "LeaseGrant", nullptr, 1, 2},   {LEASE "LeaseGrant", "false", 1, 2},
     {LEASE "LeaseGrant", "true", 1, 1}, {LEASE "LeaseGrant", "true", -5, 1},
     {LEASE "LeaseGrant", "true", 7, 7}, {"/pawl.v1.Session/Open", "true", 1, 2},
 };
@@ -41,7 +41,7 @@ TEST(LEA2_ttl_is_raised_to_the_minimum_unless_it_must_be_exact,
 {
     struct call r;
 
-    call_metadata[0] = grants[_i].exact != NULL ? "pawl-exact-ttl" : NULL;
+    call_metadata[0] = grants[_i].exact != nullptr ? "pawl-exact-ttl" : nullptr;
     call_metadata[1] = grants[_i].exact;
     ck_assert_int_eq(
         call_and_wait(&r, grants[_i].method,
@@ -119,7 +119,7 @@ TEST(renewal_at_a_new_leader_waits_for_no_tick, .no_fixture = true)
     }
     open_keep_alive(&r, false);
     keep_alive(&r, 1);
-    one_node_until(node_newest_lease_query(one_node.node) != NULL);
+    one_node_until(node_newest_lease_query(one_node.node) != nullptr);
     one_node.disk_hangs = false;
     one_node_until(r.n_messages == 1);
     ck_assert_int_eq(r.keep_alive->ttl, 1);
@@ -146,7 +146,7 @@ TEST(flood_of_keepalives_does_not_delay_another_stream, .no_fixture = true)
     one_node_until(rpc_call_queued(flood.call) == 0);
     open_keep_alive(&quiet, false);
     keep_alive(&quiet, 2);
-    one_node_until(node_newest_lease_query(one_node.node) != NULL &&
+    one_node_until(node_newest_lease_query(one_node.node) != nullptr &&
                    node_newest_lease_query(one_node.node)->id == 2);
     ck_assert_uint_lt(HASH_COUNT(node_newest_lease_query(one_node.node)),
                       FLOOD / 4);
@@ -453,7 +453,7 @@ static void put_key(const char *key)
     Etcdserverpb__PutRequest rq = PUT_REQUEST(.key = text_bytes(key));
     Etcdserverpb__PutResponse rs = ETCDSERVERPB__PUT_RESPONSE__INIT;
 
-    ck_assert_int_eq(kv_put(applier_kv(one_node.applier), &rq, NULL, &rs),
+    ck_assert_int_eq(kv_put(applier_kv(one_node.applier), &rq, nullptr, &rs),
                      ST_OK);
 }
 
@@ -503,7 +503,7 @@ static void call_with_old_token(struct call *r, const char *method,
                                 const ProtobufCMessage *rq)
 {
     static const char *const fence[] = {"pawl-fence-key-bin", "job/1",
-                                        "pawl-fence-token", "2", NULL};
+                                        "pawl-fence-token", "2", nullptr};
 
     call_open(r, method, fence);
     rpc_call_send(r->call, rq);
@@ -574,21 +574,21 @@ TEST(I8_change_of_the_members_cannot_be_fenced)
 static void call_fenced(void *context, const struct rpc_method *m,
                         const struct rpc_method_stats *stats)
 {
-    ProtobufCMessage *rq = protobuf_c_message_unpack(m->request, NULL, 0, NULL);
+    ProtobufCMessage *rq = protobuf_c_message_unpack(m->request, nullptr, 0, nullptr);
     struct call r;
 
     (void)context;
     (void)stats;
     call_with_old_token(&r, m->path, rq);
-    ck_assert_msg(strstr(r.text, "fencing token") != NULL ||
+    ck_assert_msg(strstr(r.text, "fencing token") != nullptr ||
                       r.code == GRPC_INVALID_ARGUMENT || r.code == GRPC_UNKNOWN,
                   "%s: %d %s", m->path, r.code, r.text);
-    protobuf_c_message_free_unpacked(rq, NULL);
+    protobuf_c_message_free_unpacked(rq, nullptr);
 }
 
 TEST(I8_no_method_serves_a_request_with_an_old_token)
 {
-    rpc_server_each_method(one_node.server, call_fenced, NULL);
+    rpc_server_each_method(one_node.server, call_fenced, nullptr);
 }
 
 int main(void)

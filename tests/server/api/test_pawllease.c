@@ -83,7 +83,7 @@ TEST(forbidden_lease_is_audited_and_the_others_are_renewed)
     ck_assert_int_lt(lease_remaining_s(leases, 12, one_node.now_ms),
                      lease_ttl_s(leases, 12) - 1);
     audit_free(one_node.service->config.audit);
-    one_node.service->config.audit = NULL;
+    one_node.service->config.audit = nullptr;
     f = fopen(path, "r");
     ck_assert_ptr_nonnull(fgets(line, sizeof(line), f));
     ck_assert_ptr_nonnull(strstr(line, "\"lease\":\"c\""));
@@ -126,5 +126,5 @@ TEST(call_without_a_leader_fails_or_is_canceled_and_leaves_no_query)
 
 int main(void)
 {
-    return suite_run(NULL, one_node_teardown);
+    return suite_run(nullptr, one_node_teardown);
 }

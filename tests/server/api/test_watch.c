@@ -62,7 +62,7 @@ static void append_event(struct stream *s, const Mvccpb__Event *e)
     append_text(s, " %s%.*s%s", is_put ? "" : "-", (int)e->kv->key.len,
                 (const char *)e->kv->key.data, is_put ? "=" : "");
     append_pair(s, e->kv);
-    if (e->prev_kv != NULL) {
+    if (e->prev_kv != nullptr) {
         append_text(s, "(");
         append_pair(s, e->prev_kv);
         append_text(s, ")");
@@ -822,13 +822,13 @@ TEST(WAT26_H7_progress_revision_matches_the_events_sent_before_it)
     request_progress(&s);
     one_node_until(memcmp(s.text.data + s.text.size - 8, "-1 @501\n", 8) == 0);
     buffer_append(&s.text, "", 1);
-    for (line = strtok_r((char *)s.text.data, "\n", &rest); line != NULL;
-         line = strtok_r(NULL, "\n", &rest)) {
+    for (line = strtok_r((char *)s.text.data, "\n", &rest); line != nullptr;
+         line = strtok_r(nullptr, "\n", &rest)) {
         if (strncmp(line, "-1 @", 4) == 0) {
-            ck_assert_int_eq(strtoll(line + 4, NULL, 10), last);
+            ck_assert_int_eq(strtoll(line + 4, nullptr, 10), last);
             n++;
-        } else if (strrchr(line, '=') != NULL) {
-            last = strtoll(strrchr(line, '@') + 1, NULL, 10);
+        } else if (strrchr(line, '=') != nullptr) {
+            last = strtoll(strrchr(line, '@') + 1, nullptr, 10);
         }
     }
     ck_assert_int_gt(n, 1);

@@ -62,7 +62,7 @@ static enum status apply_as(struct auth_subject who,
         ck_assert_int_eq(auth_is_enabled(a), was_enabled);
     }
     for (size_t i = 0; i < n_records; i++) {
-        store(NULL, &records[i]);
+        store(nullptr, &records[i]);
     }
     return st;
 }
@@ -77,7 +77,7 @@ static enum status add_user(const char *name, const char *hash)
     rq.name = (char *)name;
     rq.hashedpassword = (char *)hash;
     rq.options = &MESSAGE(Authpb__UserAddOptions, authpb__user_add_options,
-                          .no_password = hash == NULL);
+                          .no_password = hash == nullptr);
     c.change_case = PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_USER_ADD;
     c.user_add = &rq;
     return apply_as(root, &c);
@@ -396,7 +396,7 @@ TEST(any_three_permissions_decide_ranges_and_leases_as_the_model_does,
     struct state_machine m;
     struct access_state s = {.auth = a};
 
-    state_machine_init(&m, NULL, NULL);
+    state_machine_init(&m, nullptr, nullptr);
     s.leases = state_machine_leases(&m);
     for (unsigned id = 1; id < 0x100; id++) {
         OK(state_machine_grant(&m, id, 60));
@@ -683,7 +683,7 @@ TEST(records_restore_the_same_state)
     OK(grant("r", "c", "e", WRITE));
     OK(grant("r", "f", "", READWRITE));
     for (size_t i = 0; i < ARRAY_LENGTH(names); i++) {
-        OK(add_user(names[i], i == 0 ? NULL : "secret hash"));
+        OK(add_user(names[i], i == 0 ? nullptr : "secret hash"));
         OK(grant_role(names[i], "r"));
     }
     OK(change_password("u", "ignored"));

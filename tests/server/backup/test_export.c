@@ -35,7 +35,7 @@ static void write_state(struct state_machine *m)
     for (size_t i = 0; i < ARRAY_LENGTH(more); i++) {
         (void)changeset_append(c, &more[i], c->index);
     }
-    ck_assert_int_eq(statedb_open(path, NULL, 1, 1, &db, error, sizeof(error)),
+    ck_assert_int_eq(statedb_open(path, nullptr, 1, 1, &db, error, sizeof(error)),
                      STATEDB_OK);
     ck_assert_int_eq(statedb_write(db, &c, 1), STATEDB_OK);
     statedb_close(db);
@@ -52,14 +52,14 @@ static void setup(void)
 
     path = mem_printf("%s/a copy?#%%.db", suite_directory());
     memset(large_value, 'x', sizeof(large_value) - 1);
-    state_machine_init(&m, NULL, NULL);
+    state_machine_init(&m, nullptr, nullptr);
     state_machine_grant(&m, -5, 60);
     state_machine_grant(&m, 7, 30);
     state_machine_put(&m, "a", "old", 0);
     state_machine_put(&m, "a", "new", -5);
     state_machine_put(&m, "long", large_value, 0);
-    state_machine_put(&m, "empty", NULL, 7);
-    state_machine_delete(&m, "long", NULL);
+    state_machine_put(&m, "empty", nullptr, 7);
+    state_machine_delete(&m, "long", nullptr);
     state_machine_put(&m, "last", "x", 0);
     state_machine_compact(&m, 3);
     state_machine_guard(&m, "guarded/", "job");
@@ -85,7 +85,7 @@ static void run_sql(const char *sql)
     sqlite3 *db;
 
     ck_assert_int_eq(sqlite3_open(path, &db), SQLITE_OK);
-    ck_assert_int_eq(sqlite3_exec(db, sql, NULL, NULL, NULL), SQLITE_OK);
+    ck_assert_int_eq(sqlite3_exec(db, sql, nullptr, nullptr, nullptr), SQLITE_OK);
     ck_assert_int_gt(sqlite3_changes(db), 0);
     ck_assert_int_eq(sqlite3_close(db), SQLITE_OK);
 }

@@ -72,7 +72,7 @@ static void setup(void)
     struct changeset_row row;
     struct state_machine m;
 
-    state_machine_init(&m, NULL, NULL);
+    state_machine_init(&m, nullptr, nullptr);
     for (int64_t lease = 1; lease <= 3; lease++) {
         state_machine_grant(&m, lease, 60);
         state_machine_acquire(&m, "job", lease, 0, false);
@@ -180,7 +180,7 @@ static struct statedb *open_db(const char *name)
     struct statedb *db;
     char error[512];
 
-    ASSERT(statedb_open(path_of(name), NULL, 1, 1, &db, error, sizeof(error)) ==
+    ASSERT(statedb_open(path_of(name), nullptr, 1, 1, &db, error, sizeof(error)) ==
            STATEDB_OK);
     return db;
 }
@@ -219,7 +219,7 @@ static bool save_backup(const char *from, const char *to)
     uint8_t *file = mem_alloc(size + ETCDFILE_HASH_BYTES, 1);
 
     ok = ok && export_read(e, file, size) == STATEDB_OK &&
-         EVP_Digest(file, size, file + size, NULL, EVP_sha256(), NULL) == 1 &&
+         EVP_Digest(file, size, file + size, nullptr, EVP_sha256(), nullptr) == 1 &&
          files_replace(path_of(to), (char *)file, size + ETCDFILE_HASH_BYTES) ==
              0;
     free(file);
@@ -349,7 +349,7 @@ static void ignore_line(enum log_level level, const char *text)
 
 static void end_run(const char *text)
 {
-    if (!may_reject || getenv("PAWL_SEED") != NULL) {
+    if (!may_reject || getenv("PAWL_SEED") != nullptr) {
         fprintf(stderr, "%s\n", text);
     }
     _exit(may_reject ? REJECTED : 1);
@@ -409,11 +409,11 @@ TEST(J7_every_backup_that_a_restore_accepts_gives_a_working_state,
      .tags = "search")
 {
     const char *seed = getenv("PAWL_SEED"), *runs = getenv("PAWL_RUNS");
-    uint64_t n = runs != NULL ? strtoull(runs, NULL, 0) : RUNS;
+    uint64_t n = runs != nullptr ? strtoull(runs, nullptr, 0) : RUNS;
     uint64_t n_working = 0, n_rejected = 0;
 
-    if (seed != NULL) {
-        (void)run_in_child(strtoull(seed, NULL, 0), false);
+    if (seed != nullptr) {
+        (void)run_in_child(strtoull(seed, nullptr, 0), false);
         return;
     }
     for (uint64_t i = 0; i < n; i++) {

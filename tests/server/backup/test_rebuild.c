@@ -140,7 +140,7 @@ static struct rebuilt rebuild(bool keeps_revisions)
                               .member_id = 1,
                               .revision_step = revision_step,
                               .keeps_revisions = keeps_revisions};
-    struct bolt_header header = write_pairs(NULL, NULL);
+    struct bolt_header header = write_pairs(nullptr, nullptr);
     struct buffer file = {};
 
     (void)write_pairs(&header, &file);
@@ -157,7 +157,7 @@ static struct kv *restore(bool keeps_revisions)
     char error[512];
 
     ck_assert_int_eq(
-        statedb_open(target, NULL, 1, 1, &db, error, sizeof(error)),
+        statedb_open(target, nullptr, 1, 1, &db, error, sizeof(error)),
         STATEDB_OK);
     ck_assert_int_eq(statedb_load(db, restored), STATEDB_OK);
     statedb_close(db);
@@ -177,7 +177,7 @@ static void ignore_line(enum log_level level, const char *text)
 static void end_child(const char *text)
 {
     fprintf(stderr, "%s\n", text);
-    _exit(strstr(text, expected_error) != NULL ? 42 : 1);
+    _exit(strstr(text, expected_error) != nullptr ? 42 : 1);
 }
 
 static void assert_rejected(const char *error)
@@ -286,7 +286,7 @@ TEST(I9_two_lock_keys_with_one_token_are_rejected_unless_they_are_orphaned)
     add_change(2, 1, "job/2", 2, 2);
     assert_rejected("same create revision");
     ck_assert_uint_eq(kv_count(restore(false)), 2);
-    state_machine_init(&m, NULL, NULL);
+    state_machine_init(&m, nullptr, nullptr);
     applier_swap(m.applier, restored);
     for (int64_t lease = 1; lease <= 2; lease++) {
         ck_assert_uint_eq(locks_held(applier_locks(m.applier)), 1);
@@ -374,11 +374,11 @@ TEST(large_file_is_restored_only_if_it_does_not_fill_the_disk)
     }
     assert_rejected("nearly full");
     error = unpack_to(source, target);
-    ck_assert(error != NULL && strstr(error, "nearly full") != NULL);
+    ck_assert(error != nullptr && strstr(error, "nearly full") != nullptr);
     ck_assert(!files_exist(target));
     free(error);
     free_mib = 500;
-    ck_assert_pstr_eq(unpack_to(source, target), NULL);
+    ck_assert_pstr_eq(unpack_to(source, target), nullptr);
     (void)restore(true);
     ck_assert_int_eq(kv_revision(applier_kv(restored)), 519);
 }
@@ -392,8 +392,8 @@ TEST(small_source_is_unpacked_unless_its_copy_fails, .runs = 2)
     ck_assert(!unpack_is_needed(source)); /* A copy would lose its WAL. */
     ck_assert_int_eq(symlink(_i == 0 ? "." : "/dev/full", target), 0);
     error = unpack_to(source, target);
-    ck_assert(error != NULL && strstr(error, "cannot write") != NULL);
-    ck_assert_pstr_eq(unpack_to(source, target), NULL);
+    ck_assert(error != nullptr && strstr(error, "cannot write") != nullptr);
+    ck_assert_pstr_eq(unpack_to(source, target), nullptr);
     free(error);
 }
 

@@ -71,7 +71,7 @@ static void parse(const char *flags)
     char *text = mem_strdup(flags), *rest = text, *argv[8] = {"pawld"};
     int argc = 1;
 
-    while (rest != NULL) {
+    while (rest != nullptr) {
         argv[argc++] = strsep(&rest, " ");
     }
     ck_assert_int_eq(options_parse(&options, argc, argv), OPTIONS_RUN);
@@ -272,7 +272,7 @@ static void write_log(unsigned features)
     Pawl__Command__V1__Command *freeze = FREEZE_COMMAND(true);
     struct state_machine m;
 
-    state_machine_init(&m, NULL, NULL);
+    state_machine_init(&m, nullptr, nullptr);
     state_machine_configure(&m, 1);
     m.before_entry = store_entry;
     ck_assert_int_eq(state_machine_grant(&m, LEASE, 60), ST_OK);
@@ -282,7 +282,7 @@ static void write_log(unsigned features)
         ck_assert_int_eq(state_machine_guard(&m, "k", "lock"), ST_OK);
     }
     if ((features & HAS_AUTH) != 0) {
-        state_machine_add_user(&m, AUTH_ROOT, NULL);
+        state_machine_add_user(&m, AUTH_ROOT, nullptr);
         state_machine_enable_auth(&m);
     }
     if ((features & HAS_ALARM) != 0) {
@@ -511,7 +511,7 @@ TEST(J7_restore_that_fails_leaves_no_state, .runs = 5, .exit_status = 42)
         ck_assert_int_eq(mkdir("new/member/bootstrap", 0700), 0);
     } else { /* The member has lost its state, and has a new, empty one. */
         ck_assert_int_eq(unlink("old/member/state.db"), 0);
-        ck_assert(!statedb_open("old/member/state.db", NULL, 1, 1, &db, why,
+        ck_assert(!statedb_open("old/member/state.db", nullptr, 1, 1, &db, why,
                                 sizeof(why)));
         statedb_close(db);
     }

@@ -35,5 +35,5 @@ TEST(fine_buckets_begin_with_a_tenth_of_a_millisecond)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -38,15 +38,15 @@ static void check_lines(int fd)
     char line[256];
 
     ck_assert_ptr_nonnull(f);
-    while (next < LINES && fgets(line, sizeof(line), f) != NULL) {
+    while (next < LINES && fgets(line, sizeof(line), f) != nullptr) {
         char *number = strstr(line, "line ");
 
-        if (strstr(line, "lines were dropped") != NULL) {
-            next += strtoul(strstr(line, "warn") + 4, NULL, 10);
+        if (strstr(line, "lines were dropped") != nullptr) {
+            next += strtoul(strstr(line, "warn") + 4, nullptr, 10);
             continue;
         }
         ck_assert_ptr_nonnull(number);
-        ck_assert_uint_eq(strtoul(number + 5, NULL, 10), next);
+        ck_assert_uint_eq(strtoul(number + 5, nullptr, 10), next);
         next++;
     }
     ck_assert_uint_eq(next, LINES);
@@ -185,5 +185,5 @@ TEST(json_line_is_valid_whatever_the_text)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -54,5 +54,5 @@ TEST(manager_that_does_not_read_delays_no_report)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -23,7 +23,7 @@ static char visited[256]; /* the names of the entries that were examined */
 static bool record(const struct path_entry *e)
 {
     const char *slash = strrchr(e->path, '/');
-    const char *name = slash != NULL ? slash + 1 : e->path;
+    const char *name = slash != nullptr ? slash + 1 : e->path;
     size_t size = strlen(visited);
 
     if (!e->is_in_working_directory) {
@@ -73,7 +73,7 @@ static const struct search {
     {"group/new", true, .visited = "group new(shared) "},
     {"dangling", true, true, ENOENT, "dangling "},
     {"dangling/data", true, true, ENOENT, "dangling "},
-    {"loop", true, true, ELOOP, NULL},
+    {"loop", true, true, ELOOP, nullptr},
     {"/dev/null/data", true, true, ENOTDIR, "dev null "},
     {"/proc/new/data", true, true, ENOENT, "proc "},
 };
@@ -85,7 +85,7 @@ TEST(search_stops_at_the_first_match_or_error, .runs = ARRAY_LENGTH(searches))
     ck_assert_int_eq(pathwalk_find(s->path, s->creates, record, &found),
                      s->stops);
     ck_assert_int_eq(found.error, s->error);
-    if (s->visited != NULL) {
+    if (s->visited != nullptr) {
         ck_assert_str_eq(visited, s->visited);
     }
     ck_assert_int_ne(access("missing", F_OK), 0);
@@ -105,7 +105,7 @@ TEST(last_component_is_created_only_in_a_sticky_directory)
 
 TEST(absolute_target_of_a_link_is_searched)
 {
-    char *target = realpath("stop/in", NULL);
+    char *target = realpath("stop/in", nullptr);
 
     ck_assert_int_eq(symlink(target, "a/absolute"), 0);
     ck_assert(pathwalk_find("a/absolute", false, record, &found));
@@ -169,5 +169,5 @@ TEST(variable_makes_only_its_user_an_operator, .runs = 2)
 
 int main(void)
 {
-    return suite_run(setup, NULL);
+    return suite_run(setup, nullptr);
 }

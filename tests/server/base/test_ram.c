@@ -17,7 +17,7 @@ static void write_file(const char *name, const char *text)
     char *path = mem_printf("%s/%s", suite_directory(), name);
     FILE *file;
 
-    for (char *slash = path; (slash = strchr(slash + 1, '/')) != NULL;) {
+    for (char *slash = path; (slash = strchr(slash + 1, '/')) != nullptr;) {
         *slash = '\0';
         (void)mkdir(path, 0700); /* it may exist */
         *slash = '/';
@@ -83,5 +83,5 @@ TEST(flags_change_the_default_quota_and_the_total)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

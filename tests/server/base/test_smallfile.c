@@ -98,5 +98,5 @@ TEST(F2_small_file_that_is_truncated_or_has_a_flipped_bit_is_corrupt)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -38,7 +38,7 @@ static void write_with_sqlite(void)
     sqlite3 *db;
 
     ASSERT(sqlite3_open(path, &db) == SQLITE_OK);
-    ASSERT(sqlite3_exec(db, "PRAGMA user_version = 1", NULL, NULL, NULL) ==
+    ASSERT(sqlite3_exec(db, "PRAGMA user_version = 1", nullptr, nullptr, nullptr) ==
            SQLITE_OK);
     sqlite3_close(db);
 }
@@ -72,7 +72,7 @@ static void repeat_step(const struct row *row)
     has_begun = true;
     while (!must_end) {
         row->step();
-        (void)poll(NULL, 0, 1);
+        (void)poll(nullptr, 0, 1);
     }
 }
 
@@ -102,7 +102,7 @@ static struct stall pass_ticks(void)
     struct stall longest = {};
 
     for (int i = 0; i < TICKS; i++) {
-        (void)poll(NULL, 0, 10);
+        (void)poll(nullptr, 0, 10);
         longest = stall_tick();
     }
     return longest;
@@ -115,7 +115,7 @@ TEST(F8_only_a_job_without_progress_is_a_stall, .runs = ARRAY_LENGTH(rows))
         .name = "test",
         .uses_disk = row.uses_disk,
         .run = run,
-        .background = row.in_background ? run_background : NULL,
+        .background = row.in_background ? run_background : nullptr,
         .context = &row};
     struct event_base *base = event_base_new();
     struct job job = {.done = done};
@@ -145,5 +145,5 @@ TEST(F8_only_a_job_without_progress_is_a_stall, .runs = ARRAY_LENGTH(rows))
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -55,7 +55,7 @@ static void note_written(const char *path)
 {
     /* The shared memory file of a database needs no sync. */
     if (strncmp(path, suite_directory(), strlen(suite_directory())) != 0 ||
-        strstr(path, "-shm") != NULL || is_unsynced(path)) {
+        strstr(path, "-shm") != nullptr || is_unsynced(path)) {
         return;
     }
     ck_assert_uint_lt(n_unsynced, UNSYNCED_MAX);
@@ -159,7 +159,7 @@ static void setup(void)
     snprintf(copy_path, sizeof(copy_path), "%s/copy.db", directory);
     snprintf(incoming_path, sizeof(incoming_path), "%s/incoming.db", directory);
     snprintf(state_path, sizeof(state_path), "%s/state.db", directory);
-    state_machine_init(&m, NULL, NULL);
+    state_machine_init(&m, nullptr, nullptr);
     n_unsynced = n_early = 0;
 }
 
@@ -172,7 +172,7 @@ static struct statedb *open_db(const char *path, uint64_t member)
 {
     struct statedb *db;
 
-    ck_assert_msg(statedb_open(path, NULL, CLUSTER, member, &db, error,
+    ck_assert_msg(statedb_open(path, nullptr, CLUSTER, member, &db, error,
                                sizeof(error)) == STATEDB_OK,
                   "%s", error);
     return db;
@@ -182,7 +182,7 @@ static void write_changes(struct statedb *db)
 {
     struct changeset *c = applier_take_changes(m.applier);
 
-    ck_assert_int_eq(statedb_write(db, &c, c != NULL), STATEDB_OK);
+    ck_assert_int_eq(statedb_write(db, &c, c != nullptr), STATEDB_OK);
     changeset_free(c);
 }
 

@@ -135,7 +135,7 @@ static void note(const char *what, const char *path)
         slash = "/DIRECTORY";
     }
     (void)snprintf(history + n, sizeof(history) - n, "%s %s\n", what,
-                   slash != NULL ? slash + 1 : path);
+                   slash != nullptr ? slash + 1 : path);
 }
 
 static void note_sync(int fd)
@@ -196,7 +196,7 @@ static void setup(void)
     snprintf(copy_path, sizeof(copy_path), "%s/copy.db", directory);
     snprintf(incoming_path, sizeof(incoming_path), "%s/incoming.db", directory);
     snprintf(state_path, sizeof(state_path), "%s/state.db", directory);
-    state_machine_init(&m, NULL, NULL);
+    state_machine_init(&m, nullptr, nullptr);
 }
 
 static void teardown(void)
@@ -209,7 +209,7 @@ static struct statedb *open_db(const char *path, uint64_t member)
 {
     struct statedb *db;
 
-    ck_assert_msg(statedb_open(path, NULL, CLUSTER, member, &db, error,
+    ck_assert_msg(statedb_open(path, nullptr, CLUSTER, member, &db, error,
                                sizeof(error)) == STATEDB_OK,
                   "%s", error);
     return db;
@@ -219,7 +219,7 @@ static void write_changes(struct statedb *db, struct state_machine *machine)
 {
     struct changeset *c = applier_take_changes(machine->applier);
 
-    ck_assert_int_eq(statedb_write(db, &c, c != NULL), STATEDB_OK);
+    ck_assert_int_eq(statedb_write(db, &c, c != nullptr), STATEDB_OK);
     changeset_free(c);
 }
 
@@ -243,7 +243,7 @@ static bool copy_it(struct statedb *db)
 {
     struct statedb_copy *c =
         statedb_copy_begin(db, copy_path, error, sizeof(error));
-    bool done = false, ok = c != NULL;
+    bool done = false, ok = c != nullptr;
 
     while (ok && !done) {
         ok = statedb_copy_step(c, 4, &done, error, sizeof(error));
@@ -310,7 +310,7 @@ static bool is_there(const char *begin)
     const struct dirent *e;
     bool found = false;
 
-    while ((e = readdir(d)) != NULL) {
+    while ((e = readdir(d)) != nullptr) {
         found = found || strncmp(e->d_name, begin, strlen(begin)) == 0;
     }
     closedir(d);
@@ -412,8 +412,8 @@ TEST(F7_copy_without_space_leaves_the_database_unchanged)
         set_fault(FULL, at);
         ok = copy_it(db);
         set_fault(FINE, 0);
-        ck_assert(ok || strstr(error, "full") != NULL ||
-                  strstr(error, "cannot copy") != NULL);
+        ck_assert(ok || strstr(error, "full") != nullptr ||
+                  strstr(error, "cannot copy") != nullptr);
         state_machine_put(&m, "k/1", "more", 0);
         write_changes(db, &m);
         ck_assert_msg(copy_it(db), "%s", error);
@@ -450,7 +450,7 @@ TEST(F7_install_without_space_keeps_the_old_state)
         struct statedb *db = open_db(state_path, RECEIVER);
         enum statedb_status st;
 
-        state_machine_init(&old, NULL, NULL);
+        state_machine_init(&old, nullptr, nullptr);
         state_machine_configure(&old, 3);
         for (int i = 0; i < 30; i++) {
             state_machine_put(&old, "k", "old", 0);
@@ -484,12 +484,12 @@ TEST(F7_install_without_space_keeps_the_old_state)
 /* The last occurrence of `what` in the history, which must contain it. */
 static const char *last_of(const char *what)
 {
-    const char *at = NULL;
+    const char *at = nullptr;
 
-    for (const char *p = history; (p = strstr(p, what)) != NULL; p++) {
+    for (const char *p = history; (p = strstr(p, what)) != nullptr; p++) {
         at = p;
     }
-    ck_assert_msg(at != NULL, "no '%s' in\n%s", what, history);
+    ck_assert_msg(at != nullptr, "no '%s' in\n%s", what, history);
     return at;
 }
 

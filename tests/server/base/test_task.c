@@ -86,5 +86,5 @@ TEST(task_runs_one_step_for_several_wakes_and_no_step_after_a_stop)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

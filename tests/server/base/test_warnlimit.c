@@ -66,5 +66,5 @@ TEST(constant_flood_causes_one_line_in_each_interval)
 
 int main(void)
 {
-    return suite_run(setup, NULL);
+    return suite_run(setup, nullptr);
 }

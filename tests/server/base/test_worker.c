@@ -71,7 +71,7 @@ static struct worker *start(struct world *w)
         .name = "test", .run = run, .background = run_background, .context = w};
 
     w->base = event_base_new();
-    pthread_mutex_init(&w->gate, NULL);
+    pthread_mutex_init(&w->gate, nullptr);
     the_world = w;
     return worker_new(w->base, &config);
 }
@@ -122,5 +122,5 @@ TEST(freeing_finishes_queued_jobs_and_background_steps)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -27,5 +27,5 @@ TEST(lowest_limit_decides_how_much_data_is_cheap, .runs = ARRAY_LENGTH(loads))
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

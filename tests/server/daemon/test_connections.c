@@ -26,7 +26,7 @@ static int come(struct event_base *base, struct rpc_server *s)
                      0);
     ck_assert_int_eq(write(fds[1], preface, sizeof(preface) - 1),
                      sizeof(preface) - 1);
-    server_accept(s, fds[0], (const struct sockaddr *)&from, NULL);
+    server_accept(s, fds[0], (const struct sockaddr *)&from, nullptr);
     event_base_loop(base, EVLOOP_NONBLOCK);
     return fds[1];
 }
@@ -191,5 +191,5 @@ TEST(caller_on_the_peer_port_is_not_called_a_client)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -23,7 +23,7 @@ TEST(sanitizer_keeps_its_handler)
     struct sigaction action;
 
     crash_install();
-    ck_assert_int_eq(sigaction(SIGSEGV, NULL, &action), 0);
+    ck_assert_int_eq(sigaction(SIGSEGV, nullptr, &action), 0);
     ck_assert(action.sa_handler != crash_on_signal);
 }
 #else
@@ -38,7 +38,7 @@ static void write_to_null(void)
 
 static void fail_assertion(void)
 {
-    ASSERT(pointer != NULL);
+    ASSERT(pointer != nullptr);
 }
 
 static void call_null(void)
@@ -59,7 +59,7 @@ static void overflow_stack(void)
 {
     function = overflow_stack;
     function();
-    function = NULL;
+    function = nullptr;
 }
 
 /* The unwinder crashes with SIGSEGV when it reaches this frame's caller. */
@@ -88,7 +88,7 @@ static void *run_row(void *row)
 {
     (void)prctl(PR_SET_NAME, "faulty", 0, 0, 0);
     rows[*(int *)row].crash();
-    return NULL;
+    return nullptr;
 }
 
 static void crash_child(int row, int error_fd)
@@ -104,10 +104,10 @@ static void crash_child(int row, int error_fd)
         signal(SIGPIPE, SIG_DFL);
         sigemptyset(&blocked);
         sigaddset(&blocked, SIGALRM);
-        sigprocmask(SIG_BLOCK, &blocked, NULL);
+        sigprocmask(SIG_BLOCK, &blocked, nullptr);
         crash_install();
-        pthread_create(&thread, NULL, run_row, &row);
-        pthread_join(thread, NULL);
+        pthread_create(&thread, nullptr, run_row, &row);
+        pthread_join(thread, nullptr);
         _exit(0);
     }
     close(error_fd);
@@ -124,7 +124,7 @@ TEST(crash_is_reported_and_keeps_its_signal, .runs = ARRAY_LENGTH(rows))
     ck_assert_int_eq(pipe(ends), 0);
     crash_child(_i, ends[1]);
     ck_assert_int_ge(read(ends[0], report, sizeof(report) - 1), 0);
-    ck_assert_msg(strstr(report, rows[_i].report) != NULL, "%s", report);
+    ck_assert_msg(strstr(report, rows[_i].report) != nullptr, "%s", report);
     ck_assert_ptr_null(strstr(report, "53535353")); /* the corrupt stack */
 }
 
@@ -153,5 +153,5 @@ TEST(closed_standard_error_does_not_change_the_signal)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -24,7 +24,7 @@ static ssize_t counted_pread(int fd, void *bytes, size_t size, off64_t offset)
     ssize_t n;
 
     while (disk_hangs) {
-        (void)poll(NULL, 0, 1);
+        (void)poll(nullptr, 0, 1);
     }
     n = pread(fd, bytes, size, offset);
     ASSERT(offset <= read_to); /* no byte is skipped */
@@ -66,7 +66,7 @@ TEST(file_is_read_in_the_background_up_to_its_end_or_the_limit_and_closed,
     disk_hangs = true;
     r = readahead_new(base, path, _i == 0 ? MIB : 3 * MIB);
     disk_hangs = false;
-    wait_until(is_closed, (void)poll(NULL, 0, 1));
+    wait_until(is_closed, (void)poll(nullptr, 0, 1));
     ck_assert_int_eq(read_to, _i == 0 ? MIB : 2 * MIB);
     readahead_free(r);
 }

@@ -42,7 +42,7 @@ static void teardown(void)
 
 static int open_connection(void)
 {
-    long port = strtol(strchr(one_node.address, ':') + 1, NULL, 10);
+    long port = strtol(strchr(one_node.address, ':') + 1, nullptr, 10);
     struct sockaddr_in to = {.sin_family = AF_INET,
                              .sin_port = htons((uint16_t)port),
                              .sin_addr = {htonl(INADDR_LOOPBACK)}};
@@ -68,7 +68,7 @@ static bool has_received(struct client *c, const char *text)
 
     c->size += n > 0 ? (size_t)n : 0;
     c->text[c->size] = '\0';
-    return strstr(c->text, text) != NULL;
+    return strstr(c->text, text) != nullptr;
 }
 
 static void call(const char *path, const char *body)
@@ -140,12 +140,12 @@ static void check_json_path(void *n_exempt, const struct rpc_method *m,
         is_exempt |= strcmp(methods_without_path[i], m->path) == 0;
     }
     if (is_exempt) {
-        ck_assert_msg(json_call_path_of(m->path) == NULL,
+        ck_assert_msg(json_call_path_of(m->path) == nullptr,
                       "%s has a path: remove it from methods_without_path[]",
                       m->path);
         (*(size_t *)n_exempt)++;
     } else {
-        ck_assert_msg(json_call_path_of(m->path) != NULL,
+        ck_assert_msg(json_call_path_of(m->path) != nullptr,
                       "%s needs a row in paths[] of server/gateway/jsoncall.c",
                       m->path);
     }
@@ -249,7 +249,7 @@ static bool has_gathered(int fd, struct buffer *all, const char *text)
     n = recv(fd, all->data + all->size, 65536, MSG_DONTWAIT);
     all->size += n > 0 ? (size_t)n : 0;
     all->data[all->size] = '\0';
-    return strstr((char *)all->data, text) != NULL;
+    return strstr((char *)all->data, text) != nullptr;
 }
 
 /* In base64: around the sizes of the parts in which a message is written. */

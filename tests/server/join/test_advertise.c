@@ -16,17 +16,17 @@ static const struct move {
     bool has_moved;
     const char *listed; /* NULL: LISTED */
 } moves[] = {
-    {LISTED, true, false, NULL},
-    {"http://10.0.0.2:2380", true, true, NULL},
-    {"http://10.0.0.2:2380", false, true, NULL},
-    {"http://0.0.0.0:2381", false, true, NULL},
-    {"http://0.0.0.0:2380", false, false, NULL},
-    {"http://[::]:2380", false, false, NULL},
-    {"https://10.0.0.1:2380", false, false, NULL},
-    {"http://name:2380", false, false, NULL},
-    {"http://name:2380", true, true, NULL},
+    {LISTED, true, false, nullptr},
+    {"http://10.0.0.2:2380", true, true, nullptr},
+    {"http://10.0.0.2:2380", false, true, nullptr},
+    {"http://0.0.0.0:2381", false, true, nullptr},
+    {"http://0.0.0.0:2380", false, false, nullptr},
+    {"http://[::]:2380", false, false, nullptr},
+    {"https://10.0.0.1:2380", false, false, nullptr},
+    {"http://name:2380", false, false, nullptr},
+    {"http://name:2380", true, true, nullptr},
     {LISTED, false, false, "http://name:2380"},
-    {"http://0.0.0.0:2380,http://0.0.0.0:2381", false, false, NULL},
+    {"http://0.0.0.0:2380,http://0.0.0.0:2381", false, false, nullptr},
 };
 
 /* The member is alone, is one of two, or has no member list yet. */
@@ -34,7 +34,7 @@ TEST(only_a_sole_member_that_has_moved_updates_its_url,
      .runs = 3 * ARRAY_LENGTH(moves))
 {
     const struct move *move = &moves[_i / 3];
-    const char *old_url = move->listed != NULL ? move->listed : LISTED;
+    const char *old_url = move->listed != nullptr ? move->listed : LISTED;
     const struct initial_member listed[2] = {{.peer_url = old_url}};
     const size_t n_voters = (size_t)_i % 3;
     char *url = (char *)move->url;
@@ -72,5 +72,5 @@ TEST(only_a_sole_member_that_has_moved_updates_its_url,
 int main(void)
 {
     logger_set_level(LOG_ERROR);
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

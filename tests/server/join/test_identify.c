@@ -139,7 +139,7 @@ TEST(F6_empty_server_reports_its_flags_and_counts_the_queries_of_a_creator)
 TEST(F6_any_caller_learns_the_members_but_only_a_member_gets_the_secrets)
 {
     bootstrap_cluster(peer_members, 3);
-    append(RAFT_ENTRY_NOOP, NULL, 0);
+    append(RAFT_ENTRY_NOOP, nullptr, 0);
     run_member(1);
     for (raft_id caller = 2; caller <= OUTSIDER; caller++) {
         for (raft_id claimed = 2; claimed <= OUTSIDER; claimed++) {
@@ -204,7 +204,7 @@ TEST(F6_linearizable_request_waits_for_a_read_index, .runs = 2)
     ck_assert(!c.is_closed);
     if (_i == 1) {
         rpc_channel_free(c.channel);
-        c.channel = NULL;
+        c.channel = nullptr;
         peer_ports_settle();
     }
     peer_port_receive(
@@ -214,7 +214,7 @@ TEST(F6_linearizable_request_waits_for_a_read_index, .runs = 2)
                               .log_index = 1});
     peer_ports_settle();
     peer_ports_until(_i == 1 || c.is_closed);
-    ck_assert((c.response != NULL) == (_i == 0));
+    ck_assert((c.response != nullptr) == (_i == 0));
     rpc_channel_free(c.channel);
 }
 
@@ -274,7 +274,7 @@ TEST(F6_only_the_server_at_its_address_can_have_a_member_replaced, .first = 2,
     rq.rejoin = true;
     peer_port_start(&c, (raft_id)_i, 1, "Identify", &rq.base);
     grant_read_index();
-    peer_ports_until(forwarded_change != NULL || c.is_closed);
+    peer_ports_until(forwarded_change != nullptr || c.is_closed);
     if (_i == 2) {
         const Pawl__Command__V1__MemberChange *change = forwarded_change;
 
@@ -312,8 +312,8 @@ TEST(F6_request_to_rejoin_ends_although_it_replaces_no_member, .runs = 3)
     rq.n_peer_urls = _i == 1 ? 2 : 1;
     peer_port_start(&c, 2, 1, "Identify", &rq.base);
     grant_read_index();
-    peer_ports_until(forwarded_change != NULL || c.is_closed);
-    ck_assert((forwarded_change != NULL) == (_i == 2));
+    peer_ports_until(forwarded_change != nullptr || c.is_closed);
+    ck_assert((forwarded_change != nullptr) == (_i == 2));
     f->now_ms += 60000;
     node_tick(f->node);
     peer_ports_until(c.is_closed);
@@ -326,7 +326,7 @@ TEST(F6_request_to_rejoin_ends_although_it_replaces_no_member, .runs = 3)
 static void finish_round(void)
 {
     identify_tick(&services[0]);
-    while (services[0].round != NULL) {
+    while (services[0].round != nullptr) {
         peer_ports_settle();
         identify_tick(&services[0]);
     }
@@ -373,7 +373,7 @@ TEST(member_without_a_list_asks_again_after_a_slow_round_without_responses)
     first = services[0].round;
     test_clock_advance(1000);
     identify_tick(&services[0]);
-    ck_assert(first != NULL && services[0].round == first);
+    ck_assert(first != nullptr && services[0].round == first);
     run_round();
     run_round();
     identify_tick(&services[0]);
@@ -429,7 +429,7 @@ TEST(F06_server_of_the_flags_is_reported_while_it_is_in_another_cluster)
     services[OUTSIDER - 1].initial_member = &peer_members[OUTSIDER - 1];
     run_round();
     ck_assert_str_eq(services[0].foreign_server, "");
-    services[OUTSIDER - 1].initial_member = NULL;
+    services[OUTSIDER - 1].initial_member = nullptr;
     options[OUTSIDER - 1].cluster_id++;
     run_member(OUTSIDER);
     run_round();

@@ -85,7 +85,7 @@ static void on_identify(struct rpc_call *c, const ProtobufCMessage *m)
     rs.n_members = o->has_data && o->member != 0;
     rs.n_bootstrap_entries = o->has_compacted ? 0 : rs.n_members;
     rpc_call_reply(c, &rs.base);
-    if (o->after != NULL) {
+    if (o->after != nullptr) {
         o->after(o);
     }
 }
@@ -111,7 +111,7 @@ static void prepare(raft_id self)
 
     base = event_base_new();
     loop = rpc_loop_new(base);
-    timer = event_new(base, -1, EV_PERSIST, on_time, NULL);
+    timer = event_new(base, -1, EV_PERSIST, on_time, nullptr);
     event_add(timer, &step);
     rpc_limits_defaults(&limits);
     for (raft_id id = 1; id <= 3; id++) {
@@ -148,7 +148,7 @@ static void prepare(raft_id self)
 
 static void setup(void)
 {
-    joiner = NULL;
+    joiner = nullptr;
     result = (struct join_result){};
 }
 
@@ -176,7 +176,7 @@ static enum join_outcome run(void)
     unsigned until = others[0].n_asked + 4;
     enum join_outcome outcome = JOIN_WAITING;
 
-    joiner = joiner != NULL ? joiner : joiner_new(&config);
+    joiner = joiner != nullptr ? joiner : joiner_new(&config);
     while (outcome == JOIN_WAITING && others[0].n_asked < until) {
         rpc_loop_flush(loop);
         event_base_loop(base, EVLOOP_ONCE);
@@ -184,7 +184,7 @@ static enum join_outcome run(void)
         test_clock_advance(100); /* skips the pause between two rounds */
     }
     /* These fields are what this server reports to the others meanwhile. */
-    ck_assert(identify.initial_member != NULL && identify.flags_hash != 0);
+    ck_assert(identify.initial_member != nullptr && identify.flags_hash != 0);
     ck_assert_uint_eq(identify.backup_hash, config.restored.backup_hash);
     /* F6: a new cluster was announced, and a joined one has confirmed its list.
      */
@@ -204,7 +204,7 @@ static void give_data(struct other *o, raft_id member, uint8_t key)
 
 static void assert_text(const char *part)
 {
-    ck_assert_msg(strstr(result.text, part) != NULL, "%s", result.text);
+    ck_assert_msg(strstr(result.text, part) != nullptr, "%s", result.text);
 }
 
 /* ---- bootstrap ----------------------------------------------------------- */
@@ -281,7 +281,7 @@ TEST(initial_member_needs_no_leader_and_takes_the_entries_that_exist, .runs = 4)
 TEST(J7_first_revision_after_a_restore_has_the_current_time, .runs = 2)
 {
     const struct buffer *entry = &result.bootstrap.entries[2];
-    const time_t began_s = time(NULL);
+    const time_t began_s = time(nullptr);
     Pawl__Command__V1__Command *c;
 
     prepare(1);
@@ -289,9 +289,9 @@ TEST(J7_first_revision_after_a_restore_has_the_current_time, .runs = 2)
     config.restored.skip =
         _i == 1 ? BOOTSTRAP_SKIP_ONE : BOOTSTRAP_SKIP_TO_CLOCK;
     ck_assert_int_eq(run(), JOIN_DONE);
-    c = pawl__command__v1__command__unpack(NULL, entry->size, entry->data);
+    c = pawl__command__v1__command__unpack(nullptr, entry->size, entry->data);
     ck_assert_int_ge(c->time, began_s);
-    pawl__command__v1__command__free_unpacked(c, NULL);
+    pawl__command__v1__command__free_unpacked(c, nullptr);
 }
 
 /* A member with term 0 accepts any term of the cluster that it joins (A19). */
@@ -367,7 +367,7 @@ TEST(F6_cluster_is_not_created_while_a_key_changes)
     others[1].is_up = false;
     ck_assert_int_eq(run(), JOIN_WAITING);
     others[1].is_up = true;
-    others[1].after = NULL;
+    others[1].after = nullptr;
     others[1].key--; /* as in its last response */
     ck_assert_int_eq(run(), JOIN_DONE);
 }
@@ -376,7 +376,7 @@ TEST(F6_cluster_is_not_created_while_a_key_changes)
 static void create_again(struct other *o)
 {
     o->has_data = false;
-    o->after = NULL;
+    o->after = nullptr;
     identify.n_creates++;
 }
 

@@ -76,7 +76,7 @@ static void start(unsigned flags)
 
     situation = flags;
     fake_node_init(&me, 1);
-    log = fake_node_first_log(&me.arena, NULL, 1);
+    log = fake_node_first_log(&me.arena, nullptr, 1);
     bootstrap_encode(voters, has_any(LACKS_LEADER) ? 2 : 1,
                      (struct cluster_identity){.cookie = cookie},
                      &configuration);
@@ -253,5 +253,5 @@ TEST(F06_first_clients_wait_for_a_peer_but_not_until_their_timeout)
 int main(void)
 {
     logger_set_level(LOG_ERROR);
-    return suite_run(NULL, teardown);
+    return suite_run(nullptr, teardown);
 }

@@ -30,7 +30,7 @@ TEST(large_values_are_fetched_two_at_a_time)
         size_t at = 0;
         uint32_t sub;
 
-        ck_assert(batch_fetch(&b, fetch, NULL, &(size_t){}));
+        ck_assert(batch_fetch(&b, fetch, nullptr, &(size_t){}));
         for (uint32_t i = first; i < first + 2; i++) {
             ck_assert_ptr_eq(batch_next_fetched(&b, &at, &sub), batch_take(&b));
             ck_assert_uint_eq(sub, i);
@@ -57,5 +57,5 @@ TEST(batch_has_its_own_copy_of_a_pair)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -50,10 +50,10 @@ static void start(void)
     char path[300], error[300];
 
     snprintf(path, sizeof(path), "%s/state.db", suite_directory());
-    ck_assert_msg(statedb_open(path, NULL, 1, 2, &db, error, sizeof(error)) ==
+    ck_assert_msg(statedb_open(path, nullptr, 1, 2, &db, error, sizeof(error)) ==
                       STATEDB_OK,
                   "%s", error);
-    state_machine_init(&m, fetch, NULL);
+    state_machine_init(&m, fetch, nullptr);
     m.work_max = 3;
     ck_assert_int_eq(statedb_load(db, m.applier), STATEDB_OK);
     kv_set_cache_max(state_machine_kv(&m), 1);
@@ -62,7 +62,7 @@ static void start(void)
 static void setup(void)
 {
     n_fetches = 0;
-    state_machine_init(&all, NULL, NULL);
+    state_machine_init(&all, nullptr, nullptr);
     start();
 }
 
@@ -83,7 +83,7 @@ static void save_and_evict(void)
 {
     struct changeset *c = applier_take_changes(m.applier);
 
-    if (c != NULL) {
+    if (c != nullptr) {
         ck_assert_int_eq(statedb_write(db, &c, 1), STATEDB_OK);
         applier_persisted(m.applier, changeset_index(c));
         changeset_free(c);
@@ -159,8 +159,8 @@ static Etcdserverpb__RequestOp *put_op(const char *key, const char *value)
     op->request_put = arena_alloc(&all.arena, sizeof(*op->request_put));
     etcdserverpb__put_request__init(op->request_put);
     op->request_put->key = text_bytes(key);
-    op->request_put->value = text_bytes(value != NULL ? value : "");
-    op->request_put->ignore_value = value == NULL;
+    op->request_put->value = text_bytes(value != nullptr ? value : "");
+    op->request_put->ignore_value = value == nullptr;
     return op;
 }
 
@@ -210,7 +210,7 @@ static char *random_value(void)
 
 static Etcdserverpb__RequestOp *random_put(unsigned key)
 {
-    return put_op(key_of(key % KEYS), below(2) ? random_value() : NULL);
+    return put_op(key_of(key % KEYS), below(2) ? random_value() : nullptr);
 }
 
 /* Draw a transaction whose lists write the keys from `first` on. */
@@ -254,10 +254,10 @@ static void put_with_previous_pair(void)
     c.put = random_put(below(KEYS))->request_put;
     c.put->prev_kv = true;
     ck_assert_int_eq(apply_to_both(&c), ST_OK);
-    if (m.out.prev_kvs.rq != NULL) {
+    if (m.out.prev_kvs.rq != nullptr) {
         ck_assert_ptr_null(m.out.put.prev_kv);
         ck_assert_int_eq(scan_within(state_machine_kv(&m), &m.out.prev_kvs,
-                                     fetch, NULL, &m.arena, &rs),
+                                     fetch, nullptr, &m.arena, &rs),
                          ST_OK);
         m.out.put.prev_kv = rs.kvs[0];
     }
@@ -390,7 +390,7 @@ TEST(kept_values_stay_in_memory_during_the_steps_of_an_entry)
 
     for (unsigned i = 0; i < 8; i++) {
         put_in_both(key_of(i), value_of(i, 1 << 20), 0);
-        rq->success[rq->n_success++] = put_op(key_of(i), NULL);
+        rq->success[rq->n_success++] = put_op(key_of(i), nullptr);
     }
     save_and_evict();
     m.between_steps = evict;

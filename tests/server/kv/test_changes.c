@@ -56,7 +56,7 @@ static const struct logged *last_of(const char *key)
             return &history[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* The log has the pair that each change replaced. */
@@ -65,7 +65,7 @@ static void check_replaced(const struct kv_change *change, const char *key)
     const struct logged *before = last_of(key);
     char value[16];
 
-    if (before == NULL || before->change.deleted) {
+    if (before == nullptr || before->change.deleted) {
         ck_assert_int_eq(change->replaced.mod_revision, 0);
         return;
     }

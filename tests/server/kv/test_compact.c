@@ -23,7 +23,7 @@ static void open_db(void)
     char path[300], error[300];
 
     snprintf(path, sizeof(path), "%s/state.db", suite_directory());
-    ck_assert_msg(statedb_open(path, NULL, 1, 2, &db, error, sizeof(error)) ==
+    ck_assert_msg(statedb_open(path, nullptr, 1, 2, &db, error, sizeof(error)) ==
                       STATEDB_OK,
                   "%s", error);
 }
@@ -31,7 +31,7 @@ static void open_db(void)
 static void setup(void)
 {
     open_db();
-    state_machine_init(&all, NULL, NULL);
+    state_machine_init(&all, nullptr, nullptr);
     state_machine_init(&m, state_machine_fetch_statedb, db);
     m.work_max = 3;
 }
@@ -48,7 +48,7 @@ static void save(void)
 {
     struct changeset *c;
 
-    while ((c = applier_take_changes(m.applier)) != NULL) {
+    while ((c = applier_take_changes(m.applier)) != nullptr) {
         ck_assert_int_eq(statedb_write(db, &c, 1), STATEDB_OK);
         applier_persisted(m.applier, changeset_index(c));
         changeset_free(c);
@@ -189,14 +189,14 @@ TEST(CMP2_later_revisions_read_as_before, .runs = 8)
             break;
         case 1:
         case 2:
-            delete (key, NULL);
+            delete (key, nullptr);
             break;
         case 3:
             /* Both state machines count the compaction as an entry. */
             (void)state_machine_compact(
                 &m, (int64_t)rng_below(
                         &g, (uint64_t)state_machine_revision(&m) + 1));
-            (void)state_machine_put(&all, NULL, NULL, 0);
+            (void)state_machine_put(&all, nullptr, nullptr, 0);
             break;
         case 4:
             save();
@@ -229,7 +229,7 @@ TEST(CMP2_all_changes_that_no_revision_needs_are_removed)
     put("a", "1");
     put("a", "2");      /* 3: stays, it can be read until 6 */
     put("b", "1");      /* 4 */
-    delete ("b", NULL); /* 5 */
+    delete ("b", nullptr); /* 5 */
     put("a", "3");      /* 6 */
     put("a", "4");      /* 7 */
     save();
@@ -247,7 +247,7 @@ TEST(CMP3_delete_at_the_compacted_revision_is_kept)
 {
     put("a", "1");      /* 2 */
     put("b", "1");      /* 3 */
-    delete ("a", NULL); /* 4 */
+    delete ("a", nullptr); /* 4 */
     ck_assert_int_eq(state_machine_compact(&m, 4), ST_OK);
     finish();
     ck_assert_int_eq(count_rows(), 2);
@@ -268,9 +268,9 @@ TEST(kept_deletes_count_for_a_quota_only_if_a_compaction_can_remove_them)
 {
     put("a", "1");      /* 2 */
     put("b", "1");      /* 3 */
-    delete ("a", NULL); /* 4 */
+    delete ("a", nullptr); /* 4 */
     put("a", "2");      /* 5 */
-    delete ("b", NULL); /* 6 */
+    delete ("b", nullptr); /* 6 */
     ck_assert_uint_eq(quota_usage(1000), 1000);
     ck_assert_int_eq(state_machine_compact(&m, 6), ST_OK);
     finish();
@@ -329,7 +329,7 @@ TEST(compacted_key_costs_no_more_than_a_new_one)
 {
     enum { SLACK_BYTES = 64 << 10 }; /* buffers of one step */
     const char *given = getenv("UPDATES");
-    int64_t n = given != NULL ? strtoll(given, NULL, 10) : 100000;
+    int64_t n = given != nullptr ? strtoll(given, nullptr, 10) : 100000;
     size_t once, compacted, loaded;
 
     state_machine_put(&m, "leader", "n1", 0);
@@ -402,7 +402,7 @@ TEST(counted_memory_is_within_a_tenth_of_the_heap_and_is_released,
     }
     m.work_max = SIZE_MAX;
     ck_assert_int_eq(state_machine_delete(&m, "key/", "key0"), ST_OK);
-    state_machine_put(&m, "other", NULL, 0); /* the delete is not the newest */
+    state_machine_put(&m, "other", nullptr, 0); /* the delete is not the newest */
     ck_assert_int_eq(state_machine_compact(&m, state_machine_revision(&m)),
                      ST_OK);
     while (applier_work(m.applier, 10000) || !applier_is_compacted(m.applier)) {

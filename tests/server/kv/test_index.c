@@ -133,11 +133,11 @@ static size_t compare_touched(unsigned from, int64_t since)
 static void compare_oldest(unsigned from, unsigned to)
 {
     const struct slice end = key_of(to);
-    const struct element *oldest = NULL;
+    const struct element *oldest = nullptr;
 
     for (unsigned i = from; i < to; i++) {
         if (elements[i].is_in && elements[i].item.live &&
-            (oldest == NULL || elements[i].created < oldest->created)) {
+            (oldest == nullptr || elements[i].created < oldest->created)) {
             oldest = &elements[i];
         }
     }
@@ -152,7 +152,7 @@ static void compare(struct rng *g)
     ck_assert_uint_eq(index_count(ix), model_rank(KEYS));
     ck_assert_uint_eq(index_rank(ix, key_of(i)), model_rank(i));
     ck_assert_ptr_eq(index_find(ix, key_of(i)),
-                     elements[i].is_in ? &elements[i].item : NULL);
+                     elements[i].is_in ? &elements[i].item : nullptr);
     compare_walk(i, false);
     compare_walk(i, true);
     (void)compare_touched(i, now - (int64_t)rng_below(g, 500));
@@ -172,7 +172,7 @@ TEST(random_changes_agree_with_the_model)
         }
         compare(&g);
     }
-    index_free(ix, NULL);
+    index_free(ix, nullptr);
 }
 
 TEST(index_grows_and_shrinks_in_ascending_and_descending_key_order)
@@ -203,7 +203,7 @@ TEST(index_grows_and_shrinks_in_ascending_and_descending_key_order)
     }
     compare(&g);
     ck_assert_uint_eq(index_count(ix), 0);
-    index_free(ix, NULL);
+    index_free(ix, nullptr);
 }
 
 TEST(dead_items_are_found_but_not_counted)
@@ -219,7 +219,7 @@ TEST(dead_items_are_found_but_not_counted)
     ck_assert_ptr_eq(index_seek(ix, key_of(0), true, &c), &elements[2].item);
     ck_assert_ptr_eq(index_seek(ix, key_of(0), false, &c), &elements[1].item);
     compare_oldest(0, 2);
-    index_free(ix, NULL);
+    index_free(ix, nullptr);
 }
 
 TEST(key_may_be_shorter_than_the_prefix_that_all_items_share)
@@ -229,7 +229,7 @@ TEST(key_may_be_shorter_than_the_prefix_that_all_items_share)
     insert(2, true);
     ck_assert_uint_eq(index_rank(ix, slice_of_text("k")), 0);
     ck_assert_uint_eq(index_rank(ix, slice_of_text("l")), 2);
-    index_free(ix, NULL);
+    index_free(ix, nullptr);
 }
 
 TEST(oldest_item_is_found_after_it_has_moved_to_another_leaf)
@@ -244,7 +244,7 @@ TEST(oldest_item_is_found_after_it_has_moved_to_another_leaf)
         index_check(ix);
         compare_oldest(i - i / 8, 200);
     }
-    index_free(ix, NULL);
+    index_free(ix, nullptr);
 }
 
 /* A leaf has 64 items at most, and the first one is always visited. */
@@ -261,7 +261,7 @@ TEST(a_walk_over_changes_visits_only_their_leaves)
     ck_assert_uint_le(compare_touched(0, now + 1), 190);
     ck_assert_uint_le(compare_touched(0, now + 2), 127);
     ck_assert_uint_le(compare_touched(0, now + 3), 64);
-    index_free(ix, NULL);
+    index_free(ix, nullptr);
 }
 
 /* This also holds after the older items were deleted, one after the other. */
@@ -288,7 +288,7 @@ TEST(search_for_the_oldest_item_visits_few_leaves)
     }
     ck_assert_ptr_null(index_oldest(ix, key_of(0), &end));
     ck_assert_uint_le(n_asked, KEYS * 64 * 4);
-    index_free(ix, NULL);
+    index_free(ix, nullptr);
 }
 
 TEST(empty_index_has_no_items)
@@ -300,8 +300,8 @@ TEST(empty_index_has_no_items)
     ck_assert_ptr_null(index_seek(ix, key_of(0), false, &c));
     ck_assert_ptr_null(index_next(&c));
     ck_assert_uint_eq(index_rank(ix, key_of(0)), 0);
-    index_free(ix, NULL);
-    index_free(NULL, NULL);
+    index_free(ix, nullptr);
+    index_free(nullptr, nullptr);
 }
 
 TEST(search_among_items_of_one_revision_visits_few_leaves)
@@ -312,16 +312,16 @@ TEST(search_among_items_of_one_revision_visits_few_leaves)
         insert(i, true);
     }
     n_asked = 0;
-    ck_assert_ptr_eq(index_oldest(ix, key_of(100), NULL), &elements[100].item);
+    ck_assert_ptr_eq(index_oldest(ix, key_of(100), nullptr), &elements[100].item);
     ck_assert_uint_le(n_asked, 64 * 4);
     elements[2000].created = -1; /* the search visits its leaf first */
     index_touch(ix, &elements[2000].item, now);
     elements[2000].created = 0;
     compare_oldest(100, KEYS - 1);
-    index_free(ix, NULL);
+    index_free(ix, nullptr);
 }
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -180,7 +180,7 @@ static enum status range_any(const range_request *rq, range_response *rs)
 {
     return kv_range(kv, rq, &arena, rs, &(size_t){}, KV_INLINE_WORK_MAX)
                ? ST_OK
-               : scan_all(kv, rq, fetch, NULL, &arena, rs);
+               : scan_all(kv, rq, fetch, nullptr, &arena, rs);
 }
 
 static range_response range(const range_request *rq)
@@ -236,7 +236,7 @@ static Mvccpb__KeyValue *get_at(const char *key, int64_t revision)
 
     rq.revision = revision;
     rs = range(&rq);
-    return rs.n_kvs > 0 ? rs.kvs[0] : NULL;
+    return rs.n_kvs > 0 ? rs.kvs[0] : nullptr;
 }
 
 static void put_letters(void)
@@ -854,7 +854,7 @@ TEST(each_combination_of_range_options_agrees_with_the_model)
         }
         if ((kv_range(kv, &rq, &arena, &rs, &(size_t){}, SIZE_MAX) &&
              !agrees_with_model(&rq, &rs)) ||
-            scan_all(kv, &rq, fetch, NULL, &arena, &rs) != ST_OK ||
+            scan_all(kv, &rq, fetch, nullptr, &arena, &rs) != ST_OK ||
             !agrees_with_model(&rq, &rs)) {
             ck_abort_msg("request %u returns \"%s\"", i, keys_of(&rs));
         }
@@ -1083,7 +1083,7 @@ static void check_model_at(int64_t revision)
         }
         ck_assert_uint_lt(at, rs.n_kvs);
         ck_assert_int_eq(rs.kvs[at]->key.data[0], 'a' + k);
-        ck_assert_int_eq(strtol(value_of(rs.kvs[at]), NULL, 10),
+        ck_assert_int_eq(strtol(value_of(rs.kvs[at]), nullptr, 10),
                          model[revision][k]);
         at++;
     }
@@ -1159,7 +1159,7 @@ TEST(history_of_a_key_shrinks_and_grows_again, .runs = 3)
         ck_assert_int_eq((int64_t)compact(last - kept, step),
                          kept == 1 ? 18 : 16);
         for (int64_t revision = last - kept; revision <= last; revision++) {
-            ck_assert_int_eq(strtol(value_of(get_at("a", revision)), NULL, 10),
+            ck_assert_int_eq(strtol(value_of(get_at("a", revision)), nullptr, 10),
                              revision);
         }
     }

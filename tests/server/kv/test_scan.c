@@ -36,7 +36,7 @@ static void teardown(void)
     kv_free(kv);
     arena_release(&arena);
     free(rows);
-    rows = NULL;
+    rows = nullptr;
     n_rows = rows_capacity = 0;
 }
 
@@ -197,8 +197,8 @@ static struct buffer scan_read(const struct kv_read *read,
         seen.steps++;
         seen.work_max = work > seen.work_max ? work : seen.work_max;
         seen.bytes_max = bytes > seen.bytes_max ? bytes : seen.bytes_max;
-        ck_assert(batch_fetch(&b, fetch, NULL, &work));
-        if (between != NULL) {
+        ck_assert(batch_fetch(&b, fetch, nullptr, &work));
+        if (between != nullptr) {
             between();
         }
     }
@@ -313,7 +313,7 @@ TEST(count_at_an_old_revision_visits_only_changed_keys)
     expected = in_one_go(&rq);
     put(10 * KEYS, 1);
     erase(KEYS, 3);
-    got = scan(&rq, NULL);
+    got = scan(&rq, nullptr);
     check_equal(&got, &expected);
     ck_assert_uint_eq(seen.steps, 1);
     buffer_release(&expected);
@@ -416,7 +416,7 @@ TEST(E06_old_revisions_depend_only_on_applied_entries)
         kv_persisted(kv, persisted);
         (void)kv_release(kv, SIZE_MAX);
         for (rq.revision = 2; rq.revision < kv_revision(kv); rq.revision++) {
-            struct buffer got = scan(&rq, NULL);
+            struct buffer got = scan(&rq, nullptr);
 
             fetched += seen.fetched;
             if (persisted == 1) {
@@ -445,13 +445,13 @@ TEST(incomplete_revision_is_not_read)
     kv_begin(kv);
     delete_some(0, 50);
     ck_assert(!is_quick(&rq));
-    got = scan(&rq, NULL);
+    got = scan(&rq, nullptr);
     check_equal(&got, &expected);
     delete_some(50, 50);
     end();
     buffer_release(&expected);
     expected = in_one_go(&rq);
-    got = scan(&rq, NULL);
+    got = scan(&rq, nullptr);
     check_equal(&got, &expected);
     buffer_release(&expected);
 }
@@ -493,7 +493,7 @@ TEST(a_sorted_read_with_a_limit_keeps_few_pairs)
     rq.sort_order = ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__DESCEND;
     rq.sort_target = ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__CREATE;
     expected = in_one_go(&rq);
-    got = scan(&rq, NULL);
+    got = scan(&rq, nullptr);
     check_equal(&got, &expected);
     ck_assert_uint_lt(seen.bytes_max, 200000);
     buffer_release(&expected);
@@ -507,7 +507,7 @@ TEST(each_step_of_a_sort_does_little_work)
     fill(10 * KEYS, 8);
     rq.sort_target = ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__VALUE;
     expected = in_one_go(&rq);
-    got = scan(&rq, NULL);
+    got = scan(&rq, nullptr);
     check_equal(&got, &expected);
     ck_assert_uint_le(seen.work_max, 2 * STEP_WORK);
     ck_assert_uint_ge(seen.steps, 4 * 10 * KEYS / STEP_WORK);

@@ -21,7 +21,7 @@ static struct state_machine m;
 
 static void setup(void)
 {
-    state_machine_init(&m, NULL, NULL);
+    state_machine_init(&m, nullptr, nullptr);
 }
 
 static void teardown(void)
@@ -37,10 +37,10 @@ static ProtobufCBinaryData bytes(const char *text)
 {
     static uint8_t no_end[1] = {};
 
-    if (text != NULL && strcmp(text, "~") == 0) {
+    if (text != nullptr && strcmp(text, "~") == 0) {
         return (ProtobufCBinaryData){1, no_end};
     }
-    return (ProtobufCBinaryData){text != NULL ? strlen(text) : 0,
+    return (ProtobufCBinaryData){text != nullptr ? strlen(text) : 0,
                                  (uint8_t *)(uintptr_t)text};
 }
 
@@ -68,7 +68,7 @@ static op *get_range(const char *key, const char *end, int64_t revision)
 
 static op *get(const char *key)
 {
-    return get_range(key, NULL, 0);
+    return get_range(key, nullptr, 0);
 }
 
 static op *put(const char *key, const char *value)
@@ -176,13 +176,13 @@ static txn *new_txn(compare *const *compares, op *const *success,
     txn *t = arena_alloc(&m.arena, sizeof(*t));
 
     etcdserverpb__txn_request__init(t);
-    while (compares[t->n_compare] != NULL) {
+    while (compares[t->n_compare] != nullptr) {
         t->n_compare++;
     }
-    while (success[t->n_success] != NULL) {
+    while (success[t->n_success] != nullptr) {
         t->n_success++;
     }
-    while (failure[t->n_failure] != NULL) {
+    while (failure[t->n_failure] != nullptr) {
         t->n_failure++;
     }
     t->compare =
@@ -194,8 +194,8 @@ static txn *new_txn(compare *const *compares, op *const *success,
     return t;
 }
 
-#define WHEN(...) ((compare *const[]){__VA_ARGS__ __VA_OPT__(, ) NULL})
-#define DO(...) ((op *const[]){__VA_ARGS__ __VA_OPT__(, ) NULL})
+#define WHEN(...) ((compare *const[]){__VA_ARGS__ __VA_OPT__(, ) nullptr})
+#define DO(...) ((op *const[]){__VA_ARGS__ __VA_OPT__(, ) nullptr})
 
 /* ---- responses ----------------------------------------------------------- */
 
@@ -236,7 +236,7 @@ static void print_response(char *text, const Etcdserverpb__TxnResponse *rs)
         case ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_PUT:
             print(text, "put@%d", (int)r->response_put->header->revision);
             print_pairs(text, &r->response_put->prev_kv,
-                        r->response_put->prev_kv != NULL);
+                        r->response_put->prev_kv != nullptr);
             break;
         case ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_DELETE_RANGE:
             print(text, "del@%d",
@@ -302,7 +302,7 @@ static bool hold(compare *const *compares)
 
 static txn *wide(size_t n)
 {
-    op *ops[TXN_OPS_MAX + 2] = {NULL};
+    op *ops[TXN_OPS_MAX + 2] = {nullptr};
 
     for (size_t i = 0; i < n; i++) {
         ops[i] = get("a");
@@ -329,7 +329,7 @@ TEST(TXN1_width_and_depth_share_one_limit)
 /* etcd has no such limit. */
 TEST(J5_TXN1_operations_of_all_levels_are_limited)
 {
-    op *ops[64] = {NULL};
+    op *ops[64] = {nullptr};
 
     for (int i = 0; i < 62; i++) {
         ops[i] = nested(wide(60));
@@ -356,7 +356,7 @@ TEST(TXN2_both_lists_are_checked)
                      ST_KEY_NOT_FOUND);
     check_rejected(new_txn(WHEN(), DO(put("a", "1"), new_op(0)), DO()),
                    ST_KEY_NOT_FOUND);
-    check_rejected(new_txn(WHEN(), DO(del("", NULL)), DO()), ST_EMPTY_KEY);
+    check_rejected(new_txn(WHEN(), DO(del("", nullptr)), DO()), ST_EMPTY_KEY);
 }
 
 TEST(TXN3_a_key_is_written_once_in_a_list)
@@ -366,7 +366,7 @@ TEST(TXN3_a_key_is_written_once_in_a_list)
         enum status status;
         const char *why;
     } rows[] = {
-        {"a", "a", NULL, ST_DUPLICATE_KEY, "the same key"},
+        {"a", "a", nullptr, ST_DUPLICATE_KEY, "the same key"},
         {"b", "a", "c", ST_DUPLICATE_KEY, "inside the range"},
         {"c", "a", "c", ST_OK, "the range ends before it"},
         {"b", "a", "~", ST_OK, "as etcd: a range without an end"},
@@ -392,37 +392,37 @@ TEST(TXN3_a_key_is_written_once_in_a_list)
 
 static op *in(op *first, op *second)
 {
-    return nested(new_txn(WHEN(), first != NULL ? DO(first) : DO(),
-                          second != NULL ? DO(second) : DO()));
+    return nested(new_txn(WHEN(), first != nullptr ? DO(first) : DO(),
+                          second != nullptr ? DO(second) : DO()));
 }
 
 TEST(TXN4_nested_writes_collide_with_writes_of_the_parent_and_earlier_writes,
      .runs = 2)
 {
-    op *a = put("a", "1"), *d = del("a", _i == 0 ? NULL : "c");
+    op *a = put("a", "1"), *d = del("a", _i == 0 ? nullptr : "c");
     op *bad = nested(new_txn(WHEN(), DO(d, a), DO()));
     const struct {
         op *first, *second;
         enum status status;
     } rows[] = {
-        {a, in(a, NULL), ST_DUPLICATE_KEY},
-        {d, in(NULL, a), ST_DUPLICATE_KEY},
-        {in(a, NULL), d, ST_DUPLICATE_KEY},
-        {in(d, NULL), a, ST_DUPLICATE_KEY},
+        {a, in(a, nullptr), ST_DUPLICATE_KEY},
+        {d, in(nullptr, a), ST_DUPLICATE_KEY},
+        {in(a, nullptr), d, ST_DUPLICATE_KEY},
+        {in(d, nullptr), a, ST_DUPLICATE_KEY},
         {in(d, get("a")), a, ST_DUPLICATE_KEY},
-        {a, in(NULL, d), ST_DUPLICATE_KEY},
+        {a, in(nullptr, d), ST_DUPLICATE_KEY},
         {in(a, a), get("a"), ST_OK},
         {in(a, d), get("a"), ST_OK},
         {in(d, a), get("a"), ST_OK},
         {in(d, in(d, a)), get("a"), ST_OK},
         {d, in(d, a), ST_DUPLICATE_KEY},
-        {in(d, in(d, NULL)), a, ST_DUPLICATE_KEY},
-        {in(del("x", "y"), bad), in(NULL, NULL), ST_DUPLICATE_KEY},
-        {in(a, NULL), in(NULL, a), ST_DUPLICATE_KEY},
-        {in(d, NULL), in(a, NULL), ST_DUPLICATE_KEY},
-        {in(a, NULL), in(d, NULL), ST_OK}, /* depends on the order */
+        {in(d, in(d, nullptr)), a, ST_DUPLICATE_KEY},
+        {in(del("x", "y"), bad), in(nullptr, nullptr), ST_DUPLICATE_KEY},
+        {in(a, nullptr), in(nullptr, a), ST_DUPLICATE_KEY},
+        {in(d, nullptr), in(a, nullptr), ST_DUPLICATE_KEY},
+        {in(a, nullptr), in(d, nullptr), ST_OK}, /* depends on the order */
         {in(in(a, a), a), get("a"), ST_OK},
-        {in(in(a, a), NULL), in(NULL, in(NULL, a)), ST_DUPLICATE_KEY},
+        {in(in(a, a), nullptr), in(nullptr, in(nullptr, a)), ST_DUPLICATE_KEY},
     };
 
     for (size_t i = 0; i < ARRAY_LENGTH(rows); i++) {
@@ -471,7 +471,7 @@ TEST(TXN6_nested_comparisons_see_the_state_before_the_transaction)
 
     check_response(new_txn(WHEN(), DO(put("a", "1"), nested(is_there)), DO()),
                    "yes; put@2; [no] @2");
-    check_response(new_txn(WHEN(), DO(del("a", NULL), nested(is_there)), DO()),
+    check_response(new_txn(WHEN(), DO(del("a", nullptr), nested(is_there)), DO()),
                    "yes; del@3 a=1; [yes; get@3] @3");
 }
 
@@ -482,7 +482,7 @@ TEST(TXN7_operation_sees_the_effects_of_earlier_operations)
                            DO(get_range("a", "z", 0), put("b", "1"),
                               get_range("a", "z", 0), put("a", "2"),
                               get_range("a", "z", 0), get_range("a", "z", 2),
-                              del("c", NULL), del("a", "b"), get("a")),
+                              del("c", nullptr), del("a", "b"), get("a")),
                            DO()),
                    "yes; get@2 a=0; put@3; get@3 a=0 b=1; put@3 a=0; "
                    "get@3 a=2 b=1; get@3; del@3; del@3 a=2; get@3 @3");
@@ -498,7 +498,7 @@ TEST(response_is_valid_after_the_store_has_freed_the_replaced_values)
     state_machine_put(&m, "b", "2", 0);
     kv_persisted(state_machine_kv(&m), 3);
     (void)apply(
-        new_txn(WHEN(), DO(get("a"), put("a", ""), del("b", NULL)), DO()));
+        new_txn(WHEN(), DO(get("a"), put("a", ""), del("b", nullptr)), DO()));
     (void)kv_release(state_machine_kv(&m), SIZE_MAX);
     print_response(text, &m.out.txn.response);
     ck_assert_str_eq(text, "yes; get@3 a=1; put@4 a=1; del@4 b=2");
@@ -514,7 +514,7 @@ TEST(TXN9_an_absent_key_has_zeros_and_no_value)
     ck_assert(!hold(WHEN(value("a", LESS, "x"))));
     state_machine_put(&m, "a", "", 0);
     ck_assert(hold(WHEN(value("a", EQUAL, ""))));
-    state_machine_delete(&m, "a", NULL);
+    state_machine_delete(&m, "a", nullptr);
     ck_assert(!hold(WHEN(value("a", EQUAL, ""))));
     ck_assert(hold(WHEN(number(MOD, "a", EQUAL, 0))));
 }
@@ -596,7 +596,7 @@ TEST(cost_counts_compared_and_deleted_keys_and_copied_values)
     state_machine_put(&m, "k2", "", 0);
     ck_assert_uint_eq(
         txn_cost(kv, new_txn(WHEN(in_range(number(CREATE, "k", EQUAL, 0), "l")),
-                             DO(put("k1", "x"), del("k2", NULL)), DO())),
+                             DO(put("k1", "x"), del("k2", nullptr)), DO())),
         0);
     ck_assert_uint_eq(
         txn_cost(kv, new_txn(WHEN(in_range(value("k", EQUAL, "abc"), "l")),
@@ -638,7 +638,7 @@ TEST(TXN10_comparison_of_a_range_is_the_conjunction_over_its_keys)
     for (int i = 0; i < 2 * 5 * 5 * 4 * 7; i++) {
         int first = i % 2, operand = i / 2 % 5, target = i / 10 % 5,
             result = i / 50 % 4;
-        compare *c = number(operand, NULL, result, i / 200);
+        compare *c = number(operand, nullptr, result, i / 200);
         bool holds_for_all = true;
 
         c->target = (Etcdserverpb__Compare__CompareTarget)target;
@@ -658,14 +658,14 @@ TEST(TXN12_future_revision_fails_the_whole_transaction)
 {
     state_machine_put(&m, "a", "1", 0);
     check_rejected(
-        new_txn(WHEN(), DO(put("a", "2"), get_range("a", NULL, 3)), DO()),
+        new_txn(WHEN(), DO(put("a", "2"), get_range("a", nullptr, 3)), DO()),
         ST_FUTURE_REVISION);
     check_rejected(new_txn(WHEN(),
-                           DO(put("a", "2"), in(get_range("a", NULL, 3), NULL)),
+                           DO(put("a", "2"), in(get_range("a", nullptr, 3), nullptr)),
                            DO()),
                    ST_FUTURE_REVISION);
     check_response(
-        new_txn(WHEN(), DO(put("a", "2")), DO(get_range("a", NULL, 3))),
+        new_txn(WHEN(), DO(put("a", "2")), DO(get_range("a", nullptr, 3))),
         "yes; put@3 a=1 @3");
 }
 
@@ -678,13 +678,13 @@ TEST(TXN12_compacted_revision_fails_the_whole_transaction)
     }
     ck_assert_int_eq(kv_compact(kv, 3), ST_OK);
     check_rejected(
-        new_txn(WHEN(), DO(put("a", "2"), get_range("a", NULL, 2)), DO()),
+        new_txn(WHEN(), DO(put("a", "2"), get_range("a", nullptr, 2)), DO()),
         ST_COMPACTED);
     check_rejected(
-        new_txn(WHEN(), DO(put("a", "2"), get_range("a", NULL, -1)), DO()),
+        new_txn(WHEN(), DO(put("a", "2"), get_range("a", nullptr, -1)), DO()),
         ST_COMPACTED);
     ck_assert_int_eq(
-        apply(new_txn(WHEN(), DO(get_range("a", NULL, 3), get("a")), DO())),
+        apply(new_txn(WHEN(), DO(get_range("a", nullptr, 3), get("a")), DO())),
         ST_OK);
 }
 
@@ -728,11 +728,11 @@ TEST(TXN14_transaction_is_read_only_if_it_has_only_ranges)
     ck_assert(txn_is_read_only(empty));
     ck_assert(txn_is_read_only(new_txn(WHEN(), DO(get("a")), DO(get("b")))));
     ck_assert(
-        !txn_is_read_only(new_txn(WHEN(), DO(get("a")), DO(del("b", NULL)))));
+        !txn_is_read_only(new_txn(WHEN(), DO(get("a")), DO(del("b", nullptr)))));
     ck_assert(!txn_is_read_only(new_txn(WHEN(), DO(nested(empty)), DO())));
     check_response(new_txn(WHEN(), DO(nested(empty)), DO()), "yes; [yes] @1");
-    ck_assert(!txn_has_put(new_txn(WHEN(), DO(del("b", NULL)), DO())));
-    ck_assert(txn_has_put(new_txn(WHEN(), DO(), DO(in(NULL, put("a", ""))))));
+    ck_assert(!txn_has_put(new_txn(WHEN(), DO(del("b", nullptr)), DO())));
+    ck_assert(txn_has_put(new_txn(WHEN(), DO(), DO(in(nullptr, put("a", ""))))));
 }
 
 TEST(TXN15_transaction_is_serializable_if_all_its_ranges_are)
@@ -768,8 +768,8 @@ TEST(LCK2_lock_state_is_updated_by_each_operation_of_a_transaction)
     ck_assert(lock.held);
     ck_assert_int_eq(lock.token, 2);
     check_response(t, "no; get@2 l/7= @2");
-    state_machine_delete(&m, "l/7", NULL);
-    t = new_txn(WHEN(), DO(in(lock_key, NULL), in(del("l/", "l0"), NULL)),
+    state_machine_delete(&m, "l/7", nullptr);
+    t = new_txn(WHEN(), DO(in(lock_key, nullptr), in(del("l/", "l0"), nullptr)),
                 DO());
     check_response(t, "yes; [yes; put@4]; [yes; del@4 l/7=] @4");
     lock_inspect(applier_locks(m.applier), slice_of_text("l"), &lock);
@@ -800,7 +800,7 @@ static void check_unread(void)
 
         read.encoding = KV_AS_RANGE; /* it is packed as a range */
         ck_assert_int_eq(
-            scan_within(state_machine_kv(&m), &read, NULL, NULL, &m.arena, &rs),
+            scan_within(state_machine_kv(&m), &read, nullptr, nullptr, &m.arena, &rs),
             ST_OK);
         ck_assert_int_eq(rs.count, rows[i].count);
         ck_assert_uint_eq(rs.n_kvs, (size_t)rows[i].count);
@@ -832,7 +832,7 @@ TEST(TXN7_range_read_later_has_only_the_writes_before_it)
 
 TEST(TXN7_only_the_member_that_responds_reads_ranges)
 {
-    txn *t = new_txn(WHEN(), DO(get("a"), get_range("a", NULL, 1)), DO());
+    txn *t = new_txn(WHEN(), DO(get("a"), get_range("a", nullptr, 1)), DO());
 
     state_machine_put(&m, "a", "1", 0);
     applier_set_self(m.applier, 1, 1);
@@ -858,7 +858,7 @@ TEST(range_with_long_keys_is_read_later)
 TEST(many_small_deletes_of_one_transaction_are_written_in_steps)
 {
     struct kv *kv = applier_kv(m.applier);
-    op *ops[KEYS / 50 + 1] = {NULL};
+    op *ops[KEYS / 50 + 1] = {nullptr};
     const struct kv_change *changes;
     size_t n;
 
@@ -887,14 +887,14 @@ TEST(many_small_deletes_of_one_transaction_are_written_in_steps)
 /* Complete the response with its deferred reads, and print it. */
 static enum status print_result(char *text, const struct txn_result *result)
 {
-    for (const struct txn_deferred *d = result->deferred; d != NULL;
+    for (const struct txn_deferred *d = result->deferred; d != nullptr;
          d = d->next) {
         struct kv_read read = d->read;
         Etcdserverpb__RangeResponse rs;
         void *part = (void *)(uintptr_t)d->response;
 
         read.encoding = KV_AS_RANGE;
-        if (scan_within(state_machine_kv(&m), &read, NULL, NULL, &m.arena,
+        if (scan_within(state_machine_kv(&m), &read, nullptr, nullptr, &m.arena,
                         &rs) != ST_OK) {
             return ST_COMPACTED;
         }
@@ -935,14 +935,14 @@ TEST(replay_has_the_first_response_until_one_of_its_reads_is_compacted)
         char text[TEXT_BYTES];
     } rows[] = {
         {new_txn(WHEN(), DO(put("a", "1"), put("b", "1")), DO()), .oldest = 1},
-        {new_txn(WHEN(), DO(del("x", NULL), put_c), DO()), .oldest = INT64_MAX},
+        {new_txn(WHEN(), DO(del("x", nullptr), put_c), DO()), .oldest = INT64_MAX},
         {new_txn(WHEN(), DO(put("a", "2"), get_range("a", "z", 2), all), DO()),
          .oldest = 2},
         {new_txn(WHEN(fails), DO(),
-                 DO(all, in(del("a", "c"), NULL), all, put_c, all)),
+                 DO(all, in(del("a", "c"), nullptr), all, put_c, all)),
          .oldest = 4},
         {new_txn(WHEN(),
-                 DO(put("a", "4"), without_prev_kv(del("c", NULL)), all), DO()),
+                 DO(put("a", "4"), without_prev_kv(del("c", nullptr)), all), DO()),
          .oldest = 5},
         {new_txn(WHEN(), DO(put_c, get_range("a", "z", 6)), DO()), .oldest = 6},
         {new_txn(WHEN(), DO(without_prev_kv(del("a", "z"))), DO()),
@@ -955,7 +955,7 @@ TEST(replay_has_the_first_response_until_one_of_its_reads_is_compacted)
 
         ck_assert_int_eq(apply(rows[i].t), ST_OK);
         ck_assert_int_eq(print_result(rows[i].text, &m.out.txn), ST_OK);
-        ck_assert_uint_le(txn_summarize(&m.out.txn.response, NULL, 0), 4);
+        ck_assert_uint_le(txn_summarize(&m.out.txn.response, nullptr, 0), 4);
         rows[i].summary = (struct txn_summary){
             before, kv_revision(kv), rows[i].numbers,
             txn_summarize(&m.out.txn.response, rows[i].numbers, 4)};
@@ -980,7 +980,7 @@ TEST(replay_with_the_summary_of_another_request_is_rejected)
     const struct txn_summary of_a_put = {1, 2, (int64_t[]){true}, 1};
     txn *others[] = {
         new_txn(WHEN(), DO(get("a")), DO()),
-        new_txn(WHEN(), DO(put("a", ""), del("b", NULL)), DO()),
+        new_txn(WHEN(), DO(put("a", ""), del("b", nullptr)), DO()),
     };
     struct txn_result result;
 
@@ -1032,13 +1032,13 @@ static void put_large(size_t n)
 
 TEST(previous_pairs_of_many_large_values_are_not_copied_at_once)
 {
-    op *ops[13] = {NULL};
+    op *ops[13] = {nullptr};
     size_t before;
 
     put_large(20);
     ops[0] = del(key_of(12), "l");
     for (size_t i = 1; i < 12; i++) {
-        ops[i] = i % 2 == 0 ? put(key_of(i), "") : del(key_of(i), NULL);
+        ops[i] = i % 2 == 0 ? put(key_of(i), "") : del(key_of(i), nullptr);
     }
     before = m.arena.bytes;
     ck_assert_int_eq(apply(new_txn(WHEN(), ops, DO())), ST_OK);
@@ -1050,7 +1050,7 @@ TEST(only_the_member_that_responds_copies_previous_pairs)
     state_machine_put(&m, "a", "1", 0);
     state_machine_put(&m, "b", "1", 0);
     applier_set_self(m.applier, 1, 1);
-    check_response(new_txn(WHEN(), DO(put("a", "2"), del("b", NULL)), DO()),
+    check_response(new_txn(WHEN(), DO(put("a", "2"), del("b", nullptr)), DO()),
                    "yes; put@4; del@4 @4"); /* of member 0 */
     ck_assert_ptr_null(m.out.txn.deferred);
 }
@@ -1059,7 +1059,7 @@ TEST(only_the_member_that_responds_copies_previous_pairs)
 TEST(limit_of_values_counts_both_lists_but_not_the_largest_value)
 {
     enum { N = TXN_VALUE_BYTES_MAX / LARGE_BYTES };
-    op *ops[N + 2] = {NULL};
+    op *ops[N + 2] = {nullptr};
 
     put_large(N + 1);
     for (size_t i = 0; i < N; i++) {
@@ -1068,7 +1068,7 @@ TEST(limit_of_values_counts_both_lists_but_not_the_largest_value)
     ck_assert_int_eq(apply(new_txn(WHEN(), ops, DO())), ST_OK);
     check_rejected(new_txn(WHEN(value(key_of(0), EQUAL, "")), ops, DO()),
                    ST_TXN_READ_TOO_LARGE);
-    ops[N] = in(NULL, put_again(key_of(N))); /* not executed */
+    ops[N] = in(nullptr, put_again(key_of(N))); /* not executed */
     check_rejected(new_txn(WHEN(), ops, DO()), ST_TXN_READ_TOO_LARGE);
 }
 

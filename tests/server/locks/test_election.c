@@ -117,7 +117,7 @@ TEST(candidate_whose_key_is_deleted_gets_an_error)
     elect(&a, "host1");
     start_campaign(&b, "job", 5, "host2");
     one_node_until(queued("job") == 2);
-    one_node_delete("job/5", NULL);
+    one_node_delete("job/5", nullptr);
     ck_assert_int_eq(call_wait(&b), GRPC_UNKNOWN);
     ck_assert_str_eq(b.text, "pawl: the candidate's key was deleted");
 }
@@ -129,7 +129,7 @@ TEST(leader_whose_key_was_deleted_campaigns_from_the_end_of_the_queue)
     call_wait(&a);
     start_campaign(&b, "job", 0, "host2");
     one_node_until(queued("job") == 2);
-    one_node_delete("job/5", NULL);
+    one_node_delete("job/5", nullptr);
     start_campaign(&c, "job", 5, "host1");
     ck_assert_int_eq(call_wait(&b), GRPC_OK);
     one_node_until(queued("job") == 2);
@@ -147,7 +147,7 @@ TEST(candidate_waits_for_older_keys_that_have_no_lease)
     ck_assert_int_eq(ask_leader(&x, "job"), GRPC_OK);
     ck_assert_str_eq(x.key, "job/1234");
     ck_assert(!a.closed);
-    one_node_delete("job/1234", NULL);
+    one_node_delete("job/1234", nullptr);
     ck_assert_int_eq(call_wait(&a), GRPC_OK);
 }
 
@@ -161,7 +161,7 @@ static int64_t pawls_leader(const char *name)
     call_start(&x, "/pawl.v1.Election/Leader", &rq.base);
     ck_assert_int_eq(call_wait(&x), GRPC_OK);
     rs = (const void *)x.message;
-    return rs->kv != NULL ? rs->kv->create_revision : 0;
+    return rs->kv != nullptr ? rs->kv->create_revision : 0;
 }
 
 TEST(ordinary_key_neither_blocks_nor_leads_pawls_election, .runs = 2)
@@ -299,7 +299,7 @@ TEST(ELE7_observe_sends_each_leader_and_each_value)
 
 TEST(pawls_observer_also_learns_that_there_is_no_leader)
 {
-    users_start(&seen, "/pawl.v1.Election/Observe", NULL, "{\"name\":<job>}");
+    users_start(&seen, "/pawl.v1.Election/Observe", nullptr, "{\"name\":<job>}");
     one_node_until(seen.n_messages == 1);
     elect(&a, "host1");
     one_node_until(seen.n_messages == 2);
@@ -457,7 +457,7 @@ TEST(server_may_end_while_calls_observe)
     one_node_until(seen.n_messages == 1);
     start_observe(&early, "job");
     rpc_channel_free(one_node.channel);
-    one_node.channel = NULL;
+    one_node.channel = nullptr;
     ck_assert(seen.closed && early.closed);
 }
 

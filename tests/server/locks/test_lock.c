@@ -122,7 +122,7 @@ TEST(break_needs_a_reason_of_1_to_1024_bytes)
 
     hold(&holder, "job");
     for (size_t i = 0; i < ARRAY_LENGTH(sizes); i++) {
-        users_call(&x, "/pawl.v1.Lock/BreakLock", NULL,
+        users_call(&x, "/pawl.v1.Lock/BreakLock", nullptr,
                    arena_printf(&one_node.arena,
                                 "{\"key\":<%s>,\"token\":2,\"reason\":\"%*s\"}",
                                 holder.key, sizes[i], ""));
@@ -643,7 +643,7 @@ TEST(server_may_end_while_calls_wait)
     start_lock(&proposed, "job", 0);
     one_node_until(one_node.batch > batch);
     rpc_channel_free(one_node.channel);
-    one_node.channel = NULL;
+    one_node.channel = nullptr;
     ck_assert(waiting.closed && proposed.closed);
 }
 
@@ -711,7 +711,7 @@ TEST(wait_fails_if_nothing_is_applied_for_a_long_time,
 
     wait_after_holder(&waiter);
     one_node.disk_hangs = true;
-    one_node_receive_entry(NULL, true);
+    one_node_receive_entry(nullptr, true);
     for (int i = 0; i < 40; i++) {
         ck_assert(i > 16 || !waiter.closed);
         one_node_receive_heartbeat();

@@ -55,7 +55,7 @@ static void store_reports(struct call *c)
 
 static void open_as(const char *user)
 {
-    if (stream.call != NULL && !stream.closed) {
+    if (stream.call != nullptr && !stream.closed) {
         rpc_call_cancel(stream.call);
     }
     memset(&seen, 0, sizeof(seen));
@@ -98,7 +98,7 @@ static void expect_end(struct call *c, enum status st)
 {
     wait_until(c->closed, one_node_pass_ms(50));
     ck_assert_int_eq(c->code, status_code(st));
-    ck_assert_msg(strstr(c->text, status_text(st)) != NULL, "%s", c->text);
+    ck_assert_msg(strstr(c->text, status_text(st)) != nullptr, "%s", c->text);
 }
 
 /* ---- reports ------------------------------------------------------------- */
@@ -113,7 +113,7 @@ TEST(list_has_the_lock_keys_of_its_block_and_no_other_keys)
     one_node_grant(FIRST + 2, 60);
     one_node_put("a", "", FIRST + 1);
     one_node_put("job/plain", "", FIRST + 2);
-    subscribe_as(NULL);
+    subscribe_as(nullptr);
     ck_assert_int_eq(seen.listed, token + 5);
     ck_assert_int_eq(seen.states[0], HOLDS);
     ck_assert_int_eq(seen.states[1], WAITS);
@@ -124,7 +124,7 @@ TEST(I9_holder_from_before_a_recovery_is_reported_as_ended)
 {
     join("job", 0, "");
     one_node_apply(SKIP_COMMAND(.revision = 1000));
-    subscribe_as(NULL);
+    subscribe_as(nullptr);
     ck_assert_int_eq(seen.states[0], ENDED);
     ck_assert_int_eq(seen.holder_token, 0);
 }
@@ -134,11 +134,11 @@ TEST(break_reports_its_reason_and_the_grants_of_all_readers)
     struct call x;
     int64_t first_reader;
 
-    subscribe_as(NULL);
+    subscribe_as(nullptr);
     join("job", 0, "");
     first_reader = join("job", 1, "pawl-lock: shared");
     join("job", 2, "pawl-lock: shared");
-    users_call(&x, "/pawl.v1.Lock/BreakLock", NULL,
+    users_call(&x, "/pawl.v1.Lock/BreakLock", nullptr,
                "{\"key\":<job/1000000>,\"token\":2,\"reason\":\"stuck\"}");
     one_node_until(seen.states[2] == HOLDS);
     ck_assert_uint_eq(seen.n_grants, 2);
@@ -154,7 +154,7 @@ TEST(each_of_two_ends_within_one_tick_is_reported)
     int64_t token = join("a", 0, "");
 
     join("b", 1, "");
-    subscribe_as(NULL);
+    subscribe_as(nullptr);
     ck_assert_int_eq(seen.tokens[0], token);
     for (int i = 0; i < 2; i++) {
         one_node_revoke(FIRST + i);
@@ -166,7 +166,7 @@ TEST(each_of_two_ends_within_one_tick_is_reported)
 
 TEST(delete_of_a_queue_grants_nothing, .runs = 2)
 {
-    subscribe_as(NULL);
+    subscribe_as(nullptr);
     for (int i = 0; i < 5; i++) {
         join("job", i, "");
     }
@@ -216,7 +216,7 @@ TEST(client_that_follows_the_protocol_reaches_the_real_state, .runs = 4)
         enum state real;
 
         if (i == 0 || rand_r(&seed) % 30 == 0) {
-            open_as(NULL);
+            open_as(nullptr);
         }
         tokens[i] = join(names[i % 3], i, modes[i % 3]);
         responded[i] = real_state(names[i % 3], tokens[i]);
@@ -237,7 +237,7 @@ TEST(idle_stream_gets_heartbeats)
 {
     call_metadata[0] = "pawl-progress-ms";
     call_metadata[1] = "100";
-    subscribe_as(NULL);
+    subscribe_as(nullptr);
     wait_until(stream.n_messages >= 3, one_node_pass_ms(50));
 }
 
@@ -271,7 +271,7 @@ TEST(stream_from_before_authentication_owns_no_leases, .setup = users_setup)
     call_metadata[1] = users_token("rita");
     users_apply("{\"auth\":{\"disable\":{}}}");
     join("b/l", 0, "");
-    subscribe_as(NULL);
+    subscribe_as(nullptr);
     users_apply("{\"auth\":{\"enable\":{\"token_key\":<key>}}}");
     users_apply("{\"lease_revoke\":{\"id\":16777216}}");
     one_node_pass_ms(100);
@@ -304,7 +304,7 @@ TEST(work_of_an_iteration_does_not_grow_with_the_queue)
     one_node.in_steps = true;
     tasks->work_budget = 100;
     tasks->spent_max = 0;
-    subscribe_as(NULL);
+    subscribe_as(nullptr);
     ck_assert_int_eq(seen.states[KEYS - 1], WAITS);
     one_node_revoke(FIRST);
     one_node_until(seen.states[1] == HOLDS);
@@ -317,7 +317,7 @@ TEST(slow_reader_gets_a_window_of_reports_and_later_the_rest)
     struct rpc_stats stats;
     struct fake_write x;
 
-    subscribe_as(NULL);
+    subscribe_as(nullptr);
     join_all();
     one_node_propose(&x,
                      DELETE_COMMAND(.key = ZERO_BYTE, .range_end = ZERO_BYTE));
@@ -336,7 +336,7 @@ TEST(stream_ends_if_its_notices_exceed_the_share)
 {
     struct budget *memory = rpc_server_memory(one_node.server);
 
-    subscribe_as(NULL);
+    subscribe_as(nullptr);
     join_all();
     memory->max = 400000;
     memory->peak = 0;
@@ -350,13 +350,13 @@ TEST(only_blocks_of_positive_lease_ids_can_be_subscribed_to)
     struct call x;
 
     one_node_grant(INT64_MAX, 60);
-    users_call(&x, SUBSCRIBE, NULL, "{\"block\":549755813887}");
+    users_call(&x, SUBSCRIBE, nullptr, "{\"block\":549755813887}");
     ck_assert_int_eq(x.revision, 1);
     ck_assert_int_eq(
         ((Pawl__V1__SubscribeResponse *)x.message)->listed_revision, 1);
-    users_call(&x, SUBSCRIBE, NULL, "{\"block\":549755813888}");
+    users_call(&x, SUBSCRIBE, nullptr, "{\"block\":549755813888}");
     ck_assert_int_eq(x.code, GRPC_INVALID_ARGUMENT);
-    users_call(&x, SUBSCRIBE, NULL, "{\"block\":0}");
+    users_call(&x, SUBSCRIBE, nullptr, "{\"block\":0}");
     ck_assert_int_eq(x.code, GRPC_INVALID_ARGUMENT);
 }
 
@@ -367,7 +367,7 @@ TEST(snapshot_ends_the_stream_and_the_next_one_works, .no_fixture = true)
     one_node_setup_with_state();
     join("job", 0, "");
     join("job", 1, "");
-    subscribe_as(NULL);
+    subscribe_as(nullptr);
     one_node_pass_ms(1000);
     one_node_settle();
     node_flush_state(one_node.node);
@@ -377,7 +377,7 @@ TEST(snapshot_ends_the_stream_and_the_next_one_works, .no_fixture = true)
     one_node_settle();
     ck_assert(stream.closed);
     expect_end(&stream, ST_NOT_CAUGHT_UP);
-    subscribe_as(NULL);
+    subscribe_as(nullptr);
     one_node_revoke(FIRST);
     one_node_until(seen.states[1] == HOLDS);
     one_node_teardown();
@@ -386,8 +386,8 @@ TEST(snapshot_ends_the_stream_and_the_next_one_works, .no_fixture = true)
 TEST(stream_needs_a_read_index_and_ends_in_a_partition, .no_fixture = true)
 {
     one_node_setup_without_leader();
-    one_node_receive_entry(NULL, true);
-    open_as(NULL);
+    one_node_receive_entry(nullptr, true);
+    open_as(nullptr);
     one_node_until(one_node.read_index != 0);
     one_node_settle();
     ck_assert_int_eq(stream.n_messages, 0);
@@ -407,7 +407,7 @@ TEST(stream_fails_if_it_gets_no_read_index, .runs = 2,
     one_node.node->config.request_timeout_ms = _i == 0 ? 60000 : 100;
     for (int i = 0; i < 2; i++) {
         one_node_receive_heartbeat();
-        open_as(NULL);
+        open_as(nullptr);
         wait_until(stream.closed,
                    (one_node_receive_heartbeat(), one_node_pass_ms(50)));
         expect_end(&stream, _i == 0 ? ST_NOT_CAUGHT_UP : ST_TIMEOUT);
@@ -444,7 +444,7 @@ TEST(key_without_a_call_counts_for_the_longest_wait)
 {
     size_t n;
 
-    one_node.wall_s = (uint32_t)time(NULL) - 100;
+    one_node.wall_s = (uint32_t)time(nullptr) - 100;
     join("job", 0, "");
     join("job", 1, "");
     ck_assert_uint_ge(waiters_oldest_ms(one_node.api->waiters, &n), 99000);

@@ -61,11 +61,11 @@ TEST(LCK4_waiter_waits_for_older_keys_that_are_not_lock_keys)
     one_node_put("job/a/b", "", 0);
     start_lock(&a, "job", 0);
     one_node_until(queued("job") == 1);
-    one_node_delete("job/config", NULL);
+    one_node_delete("job/config", nullptr);
     one_node_settle();
     ck_assert(!a.closed);
     one_node_put("job/config", "", 0); /* a younger one does not matter */
-    one_node_delete("job/a/b", NULL);
+    one_node_delete("job/a/b", nullptr);
     ck_assert_int_eq(call_wait(&a), GRPC_OK);
 }
 
@@ -91,7 +91,7 @@ TEST(LCK4_waiter_may_reuse_the_name_of_a_key_that_has_blocked_the_lock)
     one_node_until(queued("job") == 1 && x.n_messages == 1);
     rpc_call_cancel(a.call);
     one_node_until(queued("job") == 0);
-    one_node_delete("job/5", NULL);
+    one_node_delete("job/5", nullptr);
     start_lock(&b, "job", 5);
     ck_assert_int_eq(call_wait(&b), GRPC_OK);
 }
@@ -127,13 +127,13 @@ TEST(LCK6_lease_0_gets_a_60_s_lease_that_only_the_client_renews)
     start_lock(&a, "job", 0);
     call_wait(&a);
     ck_assert_int_eq(lease_ttl_s(leases, a.lease), 60);
-    ck_assert_uint_eq(leases_used_by(leases, NULL, "127.0.0.1:1"), 1);
+    ck_assert_uint_eq(leases_used_by(leases, nullptr, "127.0.0.1:1"), 1);
     start_lock(&b, "job", 0);
     one_node_until(queued("job") == 2);
     one_node_pass_ms(62000);
     ck_assert_int_eq(call_wait(&b), GRPC_UNKNOWN);
     ck_assert_uint_eq(queued("job"), 0);
-    ck_assert_uint_eq(leases_used_by(leases, NULL, "127.0.0.1:1"), 0);
+    ck_assert_uint_eq(leases_used_by(leases, nullptr, "127.0.0.1:1"), 0);
 }
 
 TEST(LCK6_unknown_lease_is_rejected_with_code_unknown)

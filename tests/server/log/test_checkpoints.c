@@ -91,7 +91,7 @@ TEST(G3_checkpoints_are_postponed_only_under_load_and_with_plenty_of_space,
     space = space_new(suite_directory(), 1 << 20);
     space_expect(space, row->delete_bytes, 0);
     base = event_base_new();
-    thread = logthread_new(base, store, on_stable, NULL);
+    thread = logthread_new(base, store, on_stable, nullptr);
     logthread_set_space(thread, space);
     synced_batch = 0;
     pass_a_second(0);
@@ -107,5 +107,5 @@ TEST(G3_checkpoints_are_postponed_only_under_load_and_with_plenty_of_space,
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -46,7 +46,7 @@ static void setup(void)
                      RAFT_STORE_OK);
 
     base = event_base_new();
-    thread = logthread_new(base, store, on_stable, NULL);
+    thread = logthread_new(base, store, on_stable, nullptr);
     logthread_set_metadata(thread, suite_directory(),
                            &(struct metadata){1, 2, 0, 0});
     synced_batch = 0;
@@ -120,7 +120,7 @@ int fdatasync(int fd)
     unsigned number = ++n_syncs;
 
     while (number > n_allowed_syncs) {
-        (void)poll(NULL, 0, 1);
+        (void)poll(nullptr, 0, 1);
     }
     return (int)syscall(SYS_fdatasync, fd);
 }
@@ -198,7 +198,7 @@ TEST(F7_append_that_finds_no_space_succeeds_with_the_reserve, .runs = 2)
     append(1);
     ck_assert(space_is_low(space));
     logthread_free(thread);
-    thread = NULL;
+    thread = nullptr;
     space_free(space);
 }
 
@@ -209,7 +209,7 @@ TEST(A1_vote_is_not_reported_if_the_data_directory_is_gone, .runs = 2)
     submit(1);
     wait_until(rename_error == 0, run_loop());
     logthread_free(thread);
-    thread = NULL;
+    thread = nullptr;
     ck_assert_uint_eq(synced_batch, 0);
 }
 
@@ -250,7 +250,7 @@ TEST(F2_last_write_is_followed_by_an_empty_write)
     wait_until(n_frames() > before, sched_yield());
     logthread_scrub(thread);
     logthread_free(thread);
-    thread = NULL;
+    thread = nullptr;
     ck_assert_uint_eq(n_frames(), before + MARKER_FRAMES);
     expect_log(1);
 }
@@ -263,7 +263,7 @@ TEST(F2_last_write_is_followed_by_an_empty_write_at_shutdown)
     append(1);
     before = n_frames();
     logthread_free(thread);
-    thread = NULL;
+    thread = nullptr;
     ck_assert_uint_eq(n_frames(), before + MARKER_FRAMES);
     expect_log(1);
 }

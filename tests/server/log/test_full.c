@@ -109,7 +109,7 @@ static off_t file_bytes(void)
 
 static void start_thread(void)
 {
-    thread = logthread_new(base, store, on_stable, NULL);
+    thread = logthread_new(base, store, on_stable, nullptr);
     logthread_set_space(thread, space);
 }
 
@@ -159,9 +159,9 @@ TEST(F7_long_log_returns_its_space_on_a_disk_that_is_completely_full)
     append(WAL_BYTES / 5);
 
     logthread_compact(thread, OLD_ENTRIES, &members);
-    wait_until(file_bytes() < 2 * WAL_BYTES, (void)poll(NULL, 0, 1));
+    wait_until(file_bytes() < 2 * WAL_BYTES, (void)poll(nullptr, 0, 1));
     logthread_free(thread);
-    thread = NULL;
+    thread = nullptr;
     ck_assert_int_eq(raft_store_load(store, &log), RAFT_STORE_OK);
     ck_assert_uint_eq(log.configuration.n_servers, 1);
     raft_store_content_release(&log);
@@ -179,7 +179,7 @@ TEST(F7_compaction_continues_after_a_restart)
 
     start_thread();
     logthread_scrub(thread);
-    wait_until(file_bytes() < 2 * WAL_BYTES, (void)poll(NULL, 0, 1));
+    wait_until(file_bytes() < 2 * WAL_BYTES, (void)poll(nullptr, 0, 1));
 }
 
 TEST(F7_batches_that_pile_up_during_a_stall_keep_the_wal_small)

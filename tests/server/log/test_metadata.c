@@ -91,5 +91,5 @@ TEST(record_that_does_not_continue_the_file_replaces_both_records)
 
 int main(void)
 {
-    return suite_run(setup, NULL);
+    return suite_run(setup, nullptr);
 }

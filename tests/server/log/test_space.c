@@ -117,7 +117,7 @@ static void on_line(enum log_level level, const char *text)
 {
     (void)level;
     has_blamed_a_snapshot |=
-        strstr(text, "only 0 MiB: a file system snapshot") != NULL;
+        strstr(text, "only 0 MiB: a file system snapshot") != nullptr;
 }
 
 TEST(F7_release_is_an_error_only_if_it_frees_nothing, .runs = 2)
@@ -154,9 +154,9 @@ TEST(space_is_never_low_without_a_reserve)
     ck_assert(!space_is_low(s));
     space_check(s);
     space_free(s);
-    ck_assert(!space_release_reserve(NULL, "trying"));
-    ck_assert(!space_is_low(NULL));
-    space_check(NULL);
+    ck_assert(!space_release_reserve(nullptr, "trying"));
+    ck_assert(!space_is_low(nullptr));
+    space_check(nullptr);
 }
 
 /* F7: an old reserve that is larger than the wanted size is still a reserve. */
@@ -291,5 +291,5 @@ TEST(F7_write_that_fails_while_the_reserve_is_made_is_retried)
 
 int main(void)
 {
-    return suite_run(setup, NULL);
+    return suite_run(setup, nullptr);
 }

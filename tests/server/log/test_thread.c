@@ -183,7 +183,7 @@ static int run_follower(const struct raft_message *m,
     if (pid == 0) {
         close(ends[0]);
         /* Hides the expected error. */
-        if (freopen("/dev/null", "w", stderr) == NULL) {
+        if (freopen("/dev/null", "w", stderr) == nullptr) {
             _exit(7);
         }
         follow(m, planned, ends[1]);
@@ -312,5 +312,5 @@ TEST(A01_vote_that_was_not_stored_is_never_sent,
 
 int main(void)
 {
-    return suite_run(setup, NULL);
+    return suite_run(setup, nullptr);
 }

@@ -39,8 +39,8 @@ static struct password_task *start(const char *client, const char *password,
 {
     const struct password_login login = {client, "u"};
 
-    return passwords_hash(passwords, client != NULL ? &login : NULL, password,
-                          old, done, NULL);
+    return passwords_hash(passwords, client != nullptr ? &login : nullptr, password,
+                          old, done, nullptr);
 }
 
 static void wait_for(int n)
@@ -54,17 +54,17 @@ TEST(a_hash_belongs_to_one_password)
 {
     char first[200];
 
-    ck_assert_ptr_nonnull(start(NULL, "secret", NULL));
+    ck_assert_ptr_nonnull(start(nullptr, "secret", nullptr));
     wait_for(1);
     snprintf(first, sizeof(first), "%s", hash);
     ck_assert_int_eq(strncmp(first, "$2b$04$", 7), 0);
-    start(NULL, "secret", first);
+    start(nullptr, "secret", first);
     wait_for(2);
     ck_assert_str_eq(hash, first);
-    start(NULL, "Secret", first);
+    start(nullptr, "Secret", first);
     wait_for(3);
     ck_assert_str_ne(hash, first);
-    start(NULL, "secret", NULL); /* with another salt */
+    start(nullptr, "secret", nullptr); /* with another salt */
     wait_for(4);
     ck_assert_str_ne(hash, first);
 }
@@ -75,7 +75,7 @@ TEST(hashes_of_etcd_are_accepted)
     static const char of_etcd[] =
         "$2a$10$1MD9.vuAMCe/2058yqehp.DuWXZape.6PS1g5AdneLQNW8QnJNe9u";
 
-    start(NULL, "rpw", of_etcd);
+    start(nullptr, "rpw", of_etcd);
     wait_for(1);
     ck_assert_str_eq(hash, of_etcd);
 }
@@ -86,11 +86,11 @@ TEST(hash_that_is_not_bcrypt_matches_no_password)
                                          "$y$j9T$x$y", "$2b$", "plain"};
 
     for (size_t i = 0; i < sizeof(others) / sizeof(others[0]); i++) {
-        start(NULL, "plain", others[i]);
+        start(nullptr, "plain", others[i]);
         wait_for((int)i + 1);
         ck_assert_str_eq(hash, "");
     }
-    start(NULL, "", passwords_dummy_hash(passwords));
+    start(nullptr, "", passwords_dummy_hash(passwords));
     wait_for(n_done + 1);
     ck_assert_str_ne(hash, passwords_dummy_hash(passwords));
 }
@@ -121,7 +121,7 @@ TEST(hash_in_a_request_is_decoded_from_base64)
  */
 static void note_place(void *context, const char *result)
 {
-    *(int *)context = result != NULL ? ++n_done : -1;
+    *(int *)context = result != nullptr ? ++n_done : -1;
 }
 
 static struct password_task *log_in(const char *client, const char *user,
@@ -140,10 +140,10 @@ static const struct {
     const char *why;
 } floods[] = {
     {"10.0.0.1", "eve", "another address and user"},
-    {"10.0.0.1", NULL, "another address"},
+    {"10.0.0.1", nullptr, "another address"},
     {"10.0.0.2", "eve", "the same address for another user"},
     {"10.0.0.1", "alice", "the same user from another address"},
-    {NULL, "eve", "many addresses for another user"},
+    {nullptr, "eve", "many addresses for another user"},
 };
 
 enum { N_TRIES = 100 };
@@ -155,14 +155,14 @@ static void try_passwords(size_t flood, int *places)
     for (int i = 0; i < N_TRIES; i++) {
         const char *address = floods[flood].address;
 
-        if (address != NULL) {
+        if (address != nullptr) {
             snprintf(client, sizeof(client), "%s:%d", address, i + 1);
         } else {
             snprintf(client, sizeof(client), "10.1.0.%d:1", i);
         }
         snprintf(user, sizeof(user), "%d", i);
         (void)log_in(client,
-                     floods[flood].user != NULL ? floods[flood].user : user,
+                     floods[flood].user != nullptr ? floods[flood].user : user,
                      &places[i]);
     }
 }
@@ -192,7 +192,7 @@ TEST(hashing_for_a_permitted_request_runs_before_queued_logins)
     for (int i = 0; i < 3; i++) {
         log_in("10.0.0.1:1", "eve", &places[i]);
     }
-    start(NULL, "x", NULL);
+    start(nullptr, "x", nullptr);
     wait_for(4);
     ck_assert_int_eq(places[0], 1);
     ck_assert_int_eq(places[1], 3);
@@ -201,11 +201,11 @@ TEST(hashing_for_a_permitted_request_runs_before_queued_logins)
 
 TEST(a_cancelled_task_is_not_reported)
 {
-    struct password_task *running = start("10.0.0.1:1", "x", NULL);
+    struct password_task *running = start("10.0.0.1:1", "x", nullptr);
 
-    passwords_cancel(start("10.0.0.1:1", "x", NULL));
+    passwords_cancel(start("10.0.0.1:1", "x", nullptr));
     passwords_cancel(running);
-    start("10.0.0.1:1", "x", NULL);
+    start("10.0.0.1:1", "x", nullptr);
     wait_for(1);
     event_base_loop(base, EVLOOP_NONBLOCK);
     ck_assert_int_eq(n_done, 1);

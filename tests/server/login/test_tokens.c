@@ -31,14 +31,14 @@ static struct tokens *open_tokens(const char *option)
 {
     struct tokens *t = tokens_new(option, TTL_S, CLUSTER, error, sizeof(error));
 
-    ck_assert_msg(t != NULL, "%s", error);
+    ck_assert_msg(t != nullptr, "%s", error);
     return t;
 }
 
 static void setup(void)
 {
-    state_machine_init(&m, NULL, NULL);
-    state_machine_add_user(&m, AUTH_ROOT, NULL);
+    state_machine_init(&m, nullptr, nullptr);
+    state_machine_add_user(&m, AUTH_ROOT, nullptr);
     state_machine_add_user(&m, "u", "a");
     state_machine_enable_auth(&m);
     tokens = open_tokens("simple");
@@ -196,11 +196,11 @@ static void restart(void)
     struct changeset *c = applier_take_changes(m.applier);
     struct statedb *db;
 
-    ck_assert_int_eq(statedb_open(path, NULL, 1, 1, &db, error, sizeof(error)),
+    ck_assert_int_eq(statedb_open(path, nullptr, 1, 1, &db, error, sizeof(error)),
                      STATEDB_OK);
     ck_assert_int_eq(statedb_write(db, &c, 1), STATEDB_OK);
     teardown();
-    state_machine_init(&m, NULL, NULL);
+    state_machine_init(&m, nullptr, nullptr);
     ck_assert_int_eq(statedb_load(db, m.applier), STATEDB_OK);
     tokens = open_tokens("simple");
     statedb_close(db);
@@ -381,7 +381,7 @@ TEST(new_signing_key_ends_all_tokens)
     INVALID(token);
 
     teardown(); /* a new cluster has no key */
-    state_machine_init(&m, NULL, NULL);
+    state_machine_init(&m, nullptr, nullptr);
     tokens = open_tokens("simple");
     INVALID(token);
     free(token);
@@ -394,21 +394,21 @@ static const struct {
 } methods[] = {
     {"RS256", "2048"},  {"RS512", "2048"},  {"PS256", "2048"},
     {"PS384", "2048"},  {"ES256", "P-256"}, {"ES384", "P-384"},
-    {"ES512", "P-521"}, {"EdDSA", NULL},
+    {"ES512", "P-521"}, {"EdDSA", nullptr},
 };
 
 static EVP_PKEY *generate(size_t i)
 {
     static EVP_PKEY *rsa; /* it takes long to generate */
 
-    if (methods[i].key == NULL) {
-        return EVP_PKEY_Q_keygen(NULL, NULL, "ED25519");
+    if (methods[i].key == nullptr) {
+        return EVP_PKEY_Q_keygen(nullptr, nullptr, "ED25519");
     }
     if (methods[i].method[0] == 'E') {
-        return EVP_PKEY_Q_keygen(NULL, NULL, "EC", methods[i].key);
+        return EVP_PKEY_Q_keygen(nullptr, nullptr, "EC", methods[i].key);
     }
-    if (rsa == NULL) {
-        rsa = EVP_PKEY_Q_keygen(NULL, NULL, "RSA", (size_t)2048);
+    if (rsa == nullptr) {
+        rsa = EVP_PKEY_Q_keygen(nullptr, nullptr, "RSA", (size_t)2048);
     }
     return EVP_PKEY_dup(rsa);
 }
@@ -421,7 +421,7 @@ static void write_keys(EVP_PKEY *key, char *private_path, char *public_path)
     snprintf(private_path, 300, "%s/private", suite_directory());
     snprintf(public_path, 300, "%s/public", suite_directory());
     f = fopen(private_path, "w");
-    ck_assert_int_eq(PEM_write_PrivateKey(f, key, NULL, NULL, 0, NULL, NULL),
+    ck_assert_int_eq(PEM_write_PrivateKey(f, key, nullptr, nullptr, 0, nullptr, nullptr),
                      1);
     fclose(f);
     f = fopen(public_path, "w");
@@ -468,8 +468,8 @@ static struct slice pem_of(EVP_PKEY *key, bool is_private)
     BIO *out = BIO_new(BIO_s_mem());
     struct slice pem;
 
-    ck_assert(is_private ? PEM_write_bio_PrivateKey(out, key, NULL, NULL, 0,
-                                                    NULL, NULL)
+    ck_assert(is_private ? PEM_write_bio_PrivateKey(out, key, nullptr, nullptr, 0,
+                                                    nullptr, nullptr)
                          : PEM_write_bio_PUBKEY(out, key));
     pem.size = (size_t)BIO_get_mem_data(out, &pem.data);
     pem = arena_copy_slice(&m.arena, pem);
@@ -480,11 +480,11 @@ static struct slice pem_of(EVP_PKEY *key, bool is_private)
 static bool are_accepted(const char *method, struct slice private_key,
                          struct slice public_key)
 {
-    const char *why = NULL;
+    const char *why = nullptr;
     struct jwt_key *k = jwt_key_new(method, private_key, public_key, &why);
 
     jwt_key_free(k);
-    return why == NULL;
+    return why == nullptr;
 }
 
 TEST(key_that_does_not_fit_the_method_or_its_pair_is_rejected)
@@ -497,7 +497,7 @@ TEST(key_that_does_not_fit_the_method_or_its_pair_is_rejected)
     ck_assert(cert_create(&(struct cert_request){.uses = CERT_CLIENT,
                                                  .common_name = "x",
                                                  .valid_s = 60},
-                          NULL, &cert, &why));
+                          nullptr, &cert, &why));
     ck_assert(are_accepted("ES256", slice_of_text(cert.key),
                            slice_of_text(cert.certificate)));
     cert_release(&cert);
@@ -532,7 +532,7 @@ static const char *sign(EVP_PKEY *key, const char *header, struct slice claims)
     uint8_t signature[256];
     size_t n = sizeof(signature);
 
-    ck_assert(EVP_DigestSignInit(c, NULL, EVP_sha256(), NULL, key));
+    ck_assert(EVP_DigestSignInit(c, nullptr, EVP_sha256(), nullptr, key));
     ck_assert(
         EVP_DigestSign(c, signature, &n, (const uint8_t *)text, strlen(text)));
     EVP_MD_CTX_free(c);
@@ -574,7 +574,7 @@ static const char *option_with_secret(const char *more)
     const char *path = arena_printf(&m.arena, "%s/secret", suite_directory());
     FILE *f = fopen(path, "w");
 
-    ck_assert(f != NULL && fputs("secret", f) >= 0 && fclose(f) == 0);
+    ck_assert(f != nullptr && fputs("secret", f) >= 0 && fclose(f) == 0);
     return arena_printf(&m.arena, "jwt,sign-method=HS256,priv-key=%s%s", path,
                         more);
 }
@@ -582,7 +582,7 @@ static const char *option_with_secret(const char *more)
 TEST(signed_token_needs_well_formed_claims_and_the_right_time,
      .runs = ARRAY_LENGTH(signed_tokens))
 {
-    EVP_PKEY *key = EVP_PKEY_new_raw_private_key(EVP_PKEY_HMAC, NULL,
+    EVP_PKEY *key = EVP_PKEY_new_raw_private_key(EVP_PKEY_HMAC, nullptr,
                                                  (const uint8_t *)"secret", 6);
 
     state_machine_add_user(&m, "7", "a");
@@ -621,7 +621,7 @@ TEST(no_token_is_issued_or_accepted_while_openssl_fails, .runs = 2)
                                     pem_of(key, true), (struct slice){}, &why);
     char *token = jwt_encode(k, &claims);
 
-    ck_assert(EVP_set_default_properties(NULL, "provider=none"));
+    ck_assert(EVP_set_default_properties(nullptr, "provider=none"));
     ck_assert_ptr_null(jwt_encode(k, &claims));
     ck_assert(!jwt_decode(k, slice_of_text(token), &m.arena, &claims));
     strrchr(token, '.')[1] = '\0'; /* an empty signature */
@@ -694,7 +694,7 @@ TEST(invalid_options_are_rejected)
     for (size_t i = 0; i < ARRAY_LENGTH(options); i++) {
         error[0] = '\0';
         ck_assert_msg(tokens_new(options[i], TTL_S, CLUSTER, error,
-                                 sizeof(error)) == NULL,
+                                 sizeof(error)) == nullptr,
                       "%s", options[i]);
         ck_assert_str_ne(error, "");
     }

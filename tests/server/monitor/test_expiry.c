@@ -36,7 +36,7 @@ static struct cert new_ca_for(const char *name, const struct cert *issuer,
     const struct cert_request request = {
         .uses = CERT_CA, .common_name = name, .valid_s = days * DAY_S};
     struct cert c;
-    char *error = NULL;
+    char *error = nullptr;
 
     ck_assert_msg(cert_create(&request, issuer, &c, &error), "%s", error);
     return c;
@@ -77,16 +77,16 @@ static const struct {
 TEST(expired_ca_is_reported_only_if_the_bundle_depends_on_it,
      .runs = ARRAY_LENGTH(bundles))
 {
-    struct cert cas[] = {new_ca_for("a", NULL, 10), new_ca_for("b", NULL, 20),
-                         new_ca_for("c", NULL, 30), new_ca_for("d", NULL, 50)};
+    struct cert cas[] = {new_ca_for("a", nullptr, 10), new_ca_for("b", nullptr, 20),
+                         new_ca_for("c", nullptr, 30), new_ca_for("d", nullptr, 50)};
     const struct cert *issuer = &cas[bundles[_i].issuer];
     struct cert middle = new_ca_for("intermediate", issuer, 50);
     struct cert own = new_client(bundles[_i].has_chain ? &middle : issuer,
                                  "member", "localhost");
-    char *error = NULL;
+    char *error = nullptr;
     char *renewed = bundles[_i].is_renewed
                         ? cert_add_hosts(issuer->certificate, issuer,
-                                         40 * DAY_S, NULL, 0, &error)
+                                         40 * DAY_S, nullptr, 0, &error)
                         : mem_strdup("");
     char *chain = mem_printf("%s%s", own.certificate,
                              bundles[_i].has_chain ? middle.certificate : "");
@@ -97,7 +97,7 @@ TEST(expired_ca_is_reported_only_if_the_bundle_depends_on_it,
         .check = TLS_CHECK_CA, .cert = chain, .key = own.key, .ca_file = file});
     struct tls_validity v = {};
 
-    ck_assert_pstr_eq(error, NULL);
+    ck_assert_pstr_eq(error, nullptr);
     expiry_each_file(t, clock_wall_ms() / 1000 + bundles[_i].day * DAY_S,
                      keep_longest, &v);
     ck_assert_msg(v.lifetime_s / DAY_S == bundles[_i].reported, "%s: %d days",
@@ -116,7 +116,7 @@ TEST(expired_ca_is_reported_only_if_the_bundle_depends_on_it,
 
 TEST(expired_issuer_of_either_own_certificate_is_reported, .runs = 2)
 {
-    struct cert cas[] = {new_ca_for("a", NULL, 10), new_ca_for("b", NULL, 20)};
+    struct cert cas[] = {new_ca_for("a", nullptr, 10), new_ca_for("b", nullptr, 20)};
     struct cert server = new_client(&cas[_i], "member", "localhost"),
                 client = new_client(&cas[1 - _i], "member", "localhost");
     char *text = mem_printf("%s%s", cas[0].certificate, cas[1].certificate);
@@ -174,13 +174,13 @@ TEST(each_certificate_is_judged_by_its_own_lifetime,
 
 TEST(short_lived_ca_does_not_hide_another_one_of_its_file)
 {
-    struct cert old = new_ca_for("a", NULL, 400),
-                brief = new_ca_for("b", NULL, 1);
+    struct cert old = new_ca_for("a", nullptr, 400),
+                brief = new_ca_for("b", nullptr, 1);
     char *text = mem_printf("%s%s", brief.certificate, old.certificate);
     char *file = write_file(text);
     struct tls *t =
         new_tls(&(struct tls_config){.check = TLS_CHECK_CA, .ca_file = file});
-    const char *name = NULL;
+    const char *name = nullptr;
     const struct tls_certificates *c = tls_next_file(t, &(size_t){}, &name);
     struct tls_validity v = {};
 
@@ -196,5 +196,5 @@ TEST(short_lived_ca_does_not_hide_another_one_of_its_file)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

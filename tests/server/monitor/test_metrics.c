@@ -37,8 +37,8 @@ static double metric(const char *series)
                                             .stats = one_node.api->stats});
     buffer_append(&out, "", 1);
     line = strstr((const char *)out.data, start);
-    ck_assert_msg(line != NULL, "there is no series %s", series);
-    value = strtod(line + strlen(start), NULL);
+    ck_assert_msg(line != nullptr, "there is no series %s", series);
+    value = strtod(line + strlen(start), nullptr);
     buffer_release(&out);
     return value;
 }
@@ -136,7 +136,7 @@ TEST(requests_are_counted_by_method_type_and_code)
     check_metric("grpc_server_handled_total{" PUT_LABELS
                  ",grpc_code=\"InvalidArgument\"}",
                  ==, 1);
-    call_open(&c, "/etcdserverpb.Lease/LeaseKeepAlive", NULL);
+    call_open(&c, "/etcdserverpb.Lease/LeaseKeepAlive", nullptr);
     rpc_call_half_close(c.call);
     call_wait(&c);
     check_metric("etcd_server_client_requests_total{"
@@ -218,7 +218,7 @@ TEST(file_metrics_follow_the_process)
 TEST(memory_is_resident_once_it_is_written)
 {
     double before = metric("process_resident_memory_bytes");
-    void *pages = mmap(NULL, 64 * MIB, PROT_READ | PROT_WRITE,
+    void *pages = mmap(nullptr, 64 * MIB, PROT_READ | PROT_WRITE,
                        MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
 
     check_metric("process_resident_memory_bytes", <, before + 32 * MIB);

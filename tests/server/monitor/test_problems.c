@@ -19,7 +19,7 @@ static bool warns(const char *check, const char *title)
     r = (const Pawl__V1__ClusterStatsResponse *)c.message;
     for (size_t i = 0; i < r->n_problems; i++) {
         is_found |= strcmp(r->problems[i]->check, check) == 0 &&
-                    strstr(r->problems[i]->title, title) != NULL;
+                    strstr(r->problems[i]->title, title) != nullptr;
     }
     return is_found;
 }

@@ -263,5 +263,5 @@ TEST(an_idle_store_is_not_compacted_again)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

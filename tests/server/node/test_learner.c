@@ -188,7 +188,7 @@ static unsigned n_promotions;
 static void count_promotions(enum log_level level, const char *text)
 {
     (void)level;
-    n_promotions += strstr(text, "promoting it to a voter") != NULL;
+    n_promotions += strstr(text, "promoting it to a voter") != nullptr;
 }
 
 TEST(automatic_promotion_is_logged_once)

@@ -843,5 +843,5 @@ TEST(a_lease_with_many_keys_expires)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

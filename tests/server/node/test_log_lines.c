@@ -68,7 +68,7 @@ static size_t count(const char *text)
 {
     size_t n = 0;
 
-    for (const char *at = lines; (at = strstr(at, text)) != NULL; at++) {
+    for (const char *at = lines; (at = strstr(at, text)) != nullptr; at++) {
         n++;
     }
     return n;
@@ -97,8 +97,8 @@ TEST(both_followers_of_a_hung_leader_log_its_idle_time)
     assert_count(2, "warn no leader in term");
     assert_count(2, ": leader %s has been unresponsive for ", label(leader));
     assert_count(2, " ms (the timeout is 300 ms)\n");
-    ck_assert_uint_ge(strtoul(strstr(lines, " for ") + 5, NULL, 10), 300);
-    ck_assert_uint_le(strtoul(strstr(lines, " for ") + 5, NULL, 10), 450);
+    ck_assert_uint_ge(strtoul(strstr(lines, " for ") + 5, nullptr, 10), 300);
+    ck_assert_uint_le(strtoul(strstr(lines, " for ") + 5, nullptr, 10), 450);
 }
 
 TEST(learner_logs_why_it_has_forgotten_its_leader)
@@ -248,12 +248,12 @@ static const struct {
     unsigned gap_ms; /* between two ticks */
     const char *line;
 } pauses[] = {
-    {"two heartbeat intervals", true, 200, NULL},
+    {"two heartbeat intervals", true, 200, nullptr},
     {"more than that", true, 250,
      "warn slow leader: its event loop was delayed for 250 ms"},
     {"it steps down one tick before the end of the gap", true, 3000,
      "warn slow leader: its event loop was delayed for 2950 ms"},
-    {"half an election timeout", false, 500, NULL},
+    {"half an election timeout", false, 500, nullptr},
     {"more than that", false, 550,
      "warn slow member: its event loop was delayed for 550 ms"},
 };
@@ -272,8 +272,8 @@ TEST(pause_is_logged_if_it_is_too_long_for_the_role,
      .runs = ARRAY_LENGTH(pauses))
 {
     pause_member(pauses[_i].is_leader ? leader : follower, pauses[_i].gap_ms);
-    assert_count(pauses[_i].line != NULL, "slow ");
-    if (pauses[_i].line != NULL) {
+    assert_count(pauses[_i].line != nullptr, "slow ");
+    if (pauses[_i].line != nullptr) {
         assert_count(1, "%s, and used 0 ms of CPU time: the process was paused",
                      pauses[_i].line);
     }

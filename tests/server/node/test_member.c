@@ -393,7 +393,7 @@ TEST(member_list_comes_from_the_state_unless_it_is_behind_the_log, .first = 1,
     struct fake_node f;
 
     fake_node_init(&f, 1);
-    e = fake_node_first_log(&f.arena, NULL, 3).entries;
+    e = fake_node_first_log(&f.arena, nullptr, 3).entries;
     ck_assert(raft_configuration_decode(&c, e->data, e->size));
     applier_apply(f.applier, e, &f.arena, &out);
     applier_load_member(f.applier, &(struct member){.id = 4, .name = ""});
@@ -406,5 +406,5 @@ TEST(member_list_comes_from_the_state_unless_it_is_behind_the_log, .first = 1,
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -632,5 +632,5 @@ TEST(few_changes_are_written_to_state_db_every_two_seconds)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

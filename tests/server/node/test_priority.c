@@ -291,5 +291,5 @@ TEST(A21_preferred_member_leads_only_if_it_reaches_all_followers, .runs = 3)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -351,5 +351,5 @@ TEST(many_reads_are_completed_in_several_iterations, .runs = 3)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -48,7 +48,7 @@ static void setup(void)
         f->env.forward_reply = reply;
         f->env.snapshot_requested = on_request;
         f->env.snapshot_delegated = on_delegated;
-        log = fake_node_first_log(&f->arena, NULL, 3);
+        log = fake_node_first_log(&f->arena, nullptr, 3);
         ck_assert(raft_configuration_decode(&c, log.entries->data,
                                             log.entries->size));
         log.hard_state.commit = 0;

@@ -130,5 +130,5 @@ TEST(write_rejected_for_space_is_not_a_failed_proposal)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -71,7 +71,7 @@ TEST(D10_write_that_a_snapshot_contains_is_not_retried)
     other = three_nodes_other_follower_of(leader);
     everything_changed = 0;
     node_on_permissions(w->members[requester - 1].node, count_call, &n_checks);
-    node_listen(w->members[requester - 1].node, note_everything, NULL);
+    node_listen(w->members[requester - 1].node, note_everything, nullptr);
     w->disconnected[leader][requester] = w->disconnected[other][requester] =
         true;
     three_nodes_start_put(w, requester, &put, "k", "v");
@@ -96,7 +96,7 @@ TEST(D10_write_that_a_snapshot_contains_is_not_retried)
     ck_assert_int_eq(three_nodes_version_of(w, other, "k"), 1);
     ck_assert_int_eq(put.done, 1);
     ck_assert_int_eq(put.st, ST_TIMEOUT);
-    node_unlisten(w->members[requester - 1].node, note_everything, NULL);
+    node_unlisten(w->members[requester - 1].node, note_everything, nullptr);
     three_nodes_free(w);
 }
 
@@ -306,7 +306,7 @@ TEST(D6_nothing_is_applied_while_a_snapshot_is_installed)
     ck_assert_int_eq(three_nodes_version_of(w, lagging, "k"), 0);
     node_flush_state(n);
     ck_assert_uint_eq(w->members[lagging - 1].persisted, 0);
-    node_restore_end(n, false, NULL);
+    node_restore_end(n, false, nullptr);
     three_nodes_pass_ms(w, 1000);
     ck_assert_int_eq(three_nodes_version_of(w, lagging, "k"), 1);
     three_nodes_free(w);
@@ -418,5 +418,5 @@ TEST(D1_log_of_entries_without_changes_is_compacted)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

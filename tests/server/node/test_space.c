@@ -171,5 +171,5 @@ TEST(F7_guards_are_removed_and_roles_deleted_with_full_disks)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -290,5 +290,5 @@ TEST(A10_leadership_is_transferred_to_an_active_voter, .runs = 4)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

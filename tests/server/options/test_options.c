@@ -21,7 +21,7 @@ static enum options_result parse(struct options *o, const char *const *args)
     FILE *real = stderr;
     enum options_result result;
 
-    while (args[argc - 1] != NULL) {
+    while (args[argc - 1] != nullptr) {
         argv[argc] = (char *)args[argc - 1];
         argc++;
     }
@@ -33,13 +33,13 @@ static enum options_result parse(struct options *o, const char *const *args)
     return result;
 }
 
-#define PARSE(o, ...) parse(o, (const char *const[]){__VA_ARGS__ NULL})
+#define PARSE(o, ...) parse(o, (const char *const[]){__VA_ARGS__ nullptr})
 
 TEST(no_flags_give_a_cluster_of_one_member)
 {
     struct options o;
 
-    ck_assert_int_eq(parse(&o, (const char *const[]){NULL}), OPTIONS_RUN);
+    ck_assert_int_eq(parse(&o, (const char *const[]){nullptr}), OPTIONS_RUN);
     ck_assert_str_eq(o.data_dir, "default.pawl");
     ck_assert_str_eq(o.listen_client_urls, "http://127.0.0.1:2379");
     ck_assert_uint_eq(o.n_initial_members, 1);
@@ -119,7 +119,7 @@ TEST(reserve_is_given_in_mib)
 {
     struct options o;
 
-    ck_assert_int_eq(parse(&o, (const char *const[]){NULL}), OPTIONS_RUN);
+    ck_assert_int_eq(parse(&o, (const char *const[]){nullptr}), OPTIONS_RUN);
     ck_assert_uint_eq(o.disk_reserve_bytes, 32 << 20);
     options_release(&o);
     ck_assert_int_eq(PARSE(&o, "--disk-reserve-bytes", "0", ), OPTIONS_RUN);
@@ -129,46 +129,46 @@ TEST(reserve_is_given_in_mib)
 
 /* Each of these command lines is rejected. */
 static const char *const bad[][6] = {
-    {"--no-such-flag", "x", NULL},
-    {"stray", NULL},
-    {"--name", NULL}, /* value missing */
-    {"--heartbeat-interval", "-5", NULL},
-    {"--heartbeat-interval", "ten", NULL},
-    {"--election-timeout", "100", NULL}, /* under five heartbeats */
-    {"--listen-client-urls", "https://127.0.0.1:1", NULL}, /* no certificate */
-    {"--listen-peer-urls", "ftp://127.0.0.1:1", NULL},
-    {"--cert-file", "a", NULL},        /* no key */
-    {"--client-cert-auth", NULL},      /* no CA */
-    {"--trusted-ca-file", "ca", NULL}, /* has no effect on http:// */
+    {"--no-such-flag", "x", nullptr},
+    {"stray", nullptr},
+    {"--name", nullptr}, /* value missing */
+    {"--heartbeat-interval", "-5", nullptr},
+    {"--heartbeat-interval", "ten", nullptr},
+    {"--election-timeout", "100", nullptr}, /* under five heartbeats */
+    {"--listen-client-urls", "https://127.0.0.1:1", nullptr}, /* no certificate */
+    {"--listen-peer-urls", "ftp://127.0.0.1:1", nullptr},
+    {"--cert-file", "a", nullptr},        /* no key */
+    {"--client-cert-auth", nullptr},      /* no CA */
+    {"--trusted-ca-file", "ca", nullptr}, /* has no effect on http:// */
     {"--trusted-ca-file=ca", "--listen-client-urls=https://h:1",
      "--listen-client-http-urls=http://10.0.0.1:2", "--cert-file=c",
-     "--key-file=k", NULL},
+     "--key-file=k", nullptr},
     {"--trusted-ca-file=ca",
      "--listen-client-urls=https://h:1,http://0.0.0.0:2", "--cert-file=c",
-     "--key-file=k", NULL},
-    {"--tls-min-version", "TLS1.1", NULL},
-    {"--tls-min-version=TLS1.3", "--tls-max-version=TLS1.2", NULL},
-    {"--initial-cluster", "other=http://127.0.0.1:1", NULL}, /* not us */
-    {"--initial-cluster", "default", NULL},
-    {"--initial-cluster", "default=http://h:1,b=http://h:1", NULL},
-    {"--initial-cluster", "default=http://h:1,b=http://h:1,b=http://h:2", NULL},
-    {"--initial-cluster", "default=http://h:1,default=http://h:1", NULL},
-    {"--name", "a\xff", NULL},        /* clients could not read it */
-    {"--name", "\xed\xa0\x80", NULL}, /* half of a surrogate pair */
-    {"--name", "\xc0\xaf", NULL},     /* an overlong encoding */
-    {"--name", "a\nb", NULL},
-    {"--name", "a=b", NULL}, /* --initial-cluster could not name it */
-    {"--name", "a,b", NULL},
-    {"--initial-cluster-state", "old", NULL},
-    {"--log-level", "loud", NULL},
-    {"--disk-reserve-bytes", "a lot", NULL},
-    {"--disk-reserve-bytes", "32", NULL},
+     "--key-file=k", nullptr},
+    {"--tls-min-version", "TLS1.1", nullptr},
+    {"--tls-min-version=TLS1.3", "--tls-max-version=TLS1.2", nullptr},
+    {"--initial-cluster", "other=http://127.0.0.1:1", nullptr}, /* not us */
+    {"--initial-cluster", "default", nullptr},
+    {"--initial-cluster", "default=http://h:1,b=http://h:1", nullptr},
+    {"--initial-cluster", "default=http://h:1,b=http://h:1,b=http://h:2", nullptr},
+    {"--initial-cluster", "default=http://h:1,default=http://h:1", nullptr},
+    {"--name", "a\xff", nullptr},        /* clients could not read it */
+    {"--name", "\xed\xa0\x80", nullptr}, /* half of a surrogate pair */
+    {"--name", "\xc0\xaf", nullptr},     /* an overlong encoding */
+    {"--name", "a\nb", nullptr},
+    {"--name", "a=b", nullptr}, /* --initial-cluster could not name it */
+    {"--name", "a,b", nullptr},
+    {"--initial-cluster-state", "old", nullptr},
+    {"--log-level", "loud", nullptr},
+    {"--disk-reserve-bytes", "a lot", nullptr},
+    {"--disk-reserve-bytes", "32", nullptr},
     /* A restore would ignore these. */
-    {"--restore-from=f", "--initial-cluster=default=http://h:1", NULL},
-    {"--restore-from=f", "--initial-cluster-state=existing", NULL},
-    {"--restore-from=f", "--force-new-cluster", NULL},
-    {"--bump-revision=5", NULL},
-    {"--restore-from=f", "--exact-bump", NULL},
+    {"--restore-from=f", "--initial-cluster=default=http://h:1", nullptr},
+    {"--restore-from=f", "--initial-cluster-state=existing", nullptr},
+    {"--restore-from=f", "--force-new-cluster", nullptr},
+    {"--bump-revision=5", nullptr},
+    {"--restore-from=f", "--exact-bump", nullptr},
 };
 
 TEST(bad_flags_are_rejected, .runs = (ARRAY_LENGTH(bad)))
@@ -387,7 +387,7 @@ TEST(empty_value_counts_as_not_set)
     ck_assert_str_eq(o.advertise_client_urls, "http://127.0.0.1:2379");
     ck_assert_uint_eq(o.n_initial_members, 1);
     ck_assert(!o.cluster_given);
-    ck_assert(o.restore_from == NULL && o.audit_log == NULL);
+    ck_assert(o.restore_from == nullptr && o.audit_log == nullptr);
     ck_assert_uint_eq(o.compact_keep_ms, 3600000);
     options_release(&o);
 }
@@ -462,7 +462,7 @@ TEST(error_names_the_wrong_flag, .runs = ARRAY_LENGTH(named))
     struct options o;
 
     ck_assert_int_eq(parse(&o, named[_i].flags), OPTIONS_BAD);
-    ck_assert_msg(strstr(printed, named[_i].error) != NULL, "%s", printed);
+    ck_assert_msg(strstr(printed, named[_i].error) != nullptr, "%s", printed);
     options_release(&o);
 }
 
@@ -491,10 +491,10 @@ TEST(clear_text_on_loopback_beside_a_trusted_ca_gets_a_warning)
 }
 
 static const char *const protecting[][2] = {
-    {"--client-cert-auth", NULL},
-    {"--cert-file=/a", NULL},
-    {"--client-crl-file=/a", NULL},
-    {"--discovery-token=abc", NULL},
+    {"--client-cert-auth", nullptr},
+    {"--cert-file=/a", nullptr},
+    {"--client-crl-file=/a", nullptr},
+    {"--discovery-token=abc", nullptr},
 };
 
 TEST(incomplete_or_unsupported_security_flag_is_rejected,
@@ -511,12 +511,12 @@ TEST(the_environment_is_read_as_etcd_reads_it)
     struct options o;
 
     setenv("ETCD_CLIENT_CERT_AUTH", "true", 1);
-    ck_assert_int_eq(parse(&o, (const char *const[]){NULL}), OPTIONS_BAD);
+    ck_assert_int_eq(parse(&o, (const char *const[]){nullptr}), OPTIONS_BAD);
     options_release(&o);
     setenv("ETCD_CLIENT_CERT_AUTH", "false", 1);
     setenv("ETCD_NAME", "", 1);                 /* as good as none */
     setenv("ETCD_PORT", "tcp://10.0.0.1:1", 1); /* a service of Kubernetes */
-    ck_assert_int_eq(parse(&o, (const char *const[]){NULL}), OPTIONS_RUN);
+    ck_assert_int_eq(parse(&o, (const char *const[]){nullptr}), OPTIONS_RUN);
     ck_assert_str_eq(o.name, "default");
     options_release(&o);
 }
@@ -540,10 +540,10 @@ static const struct {
     {"PAWL_CERTS", "hidden", OPTIONS_RUN, "PAWL_"},
     {"PAWL_FENCING_TOKEN", "5", OPTIONS_RUN, "PAWL_"},
     {"ETCD_PORT", "2379", OPTIONS_RUN, "ETCD_"},
-    {"ETCD_PORT", "tcp://10.0.0.1:2379", OPTIONS_RUN, NULL},
-    {"PAWL_SERVICE_HOST", "10.0.0.1", OPTIONS_RUN, NULL},
-    {"ETCD_CLIENT_SERVICE_PORT_TLS", "2379", OPTIONS_RUN, NULL},
-    {"ETCD_PEER_PORT_2380_TCP_ADDR", "10.0.0.1", OPTIONS_RUN, NULL},
+    {"ETCD_PORT", "tcp://10.0.0.1:2379", OPTIONS_RUN, nullptr},
+    {"PAWL_SERVICE_HOST", "10.0.0.1", OPTIONS_RUN, nullptr},
+    {"ETCD_CLIENT_SERVICE_PORT_TLS", "2379", OPTIONS_RUN, nullptr},
+    {"ETCD_PEER_PORT_2380_TCP_ADDR", "10.0.0.1", OPTIONS_RUN, nullptr},
 };
 
 TEST(an_unknown_variable_is_reported_with_the_nearest_name,
@@ -556,11 +556,11 @@ TEST(an_unknown_variable_is_reported_with_the_nearest_name,
     clearenv();
     setenv(variables[_i].name, variables[_i].value, 1);
     ck_assert_int_eq(PARSE(&o, "--name=a", ), variables[_i].result);
-    if (nearest == NULL) {
+    if (nearest == nullptr) {
         ck_assert_str_eq(printed, "");
     } else {
         advice = strstr(printed, "the closest match is");
-        ck_assert_msg(advice != NULL && strstr(advice, nearest) != NULL, "%s",
+        ck_assert_msg(advice != nullptr && strstr(advice, nearest) != nullptr, "%s",
                       printed);
         ck_assert_ptr_nonnull(strstr(printed, variables[_i].name));
         ck_assert_ptr_null(strstr(printed, "hidden"));
@@ -574,17 +574,17 @@ static const struct {
 } of_bitnami[] = {
     {"ETCD_ROOT_PASSWORD", "hidden", "enable authentication"},
     {"ETCD_ROOT_PASSWORD", "0", "enable authentication"},
-    {"ETCD_ROOT_PASSWORD", "", NULL},
+    {"ETCD_ROOT_PASSWORD", "", nullptr},
     {"ETCD_ROOT_PASSWORD_FILE", "hidden", "enable authentication"},
     {"ALLOW_NONE_AUTHENTICATION", "no", "enable authentication"},
     {"ALLOW_NONE_AUTHENTICATION", "False", "enable authentication"},
-    {"ALLOW_NONE_AUTHENTICATION", "yes", NULL},
+    {"ALLOW_NONE_AUTHENTICATION", "yes", nullptr},
     {"ALLOW_NONE_AUTHENTICATION_FILE", "hidden", "enable authentication"},
     {"ETCD_START_FROM_SNAPSHOT", "yes", "--restore-from"},
     {"ETCD_DISASTER_RECOVERY", "yes", "--restore-from"},
-    {"ETCD_DISASTER_RECOVERY", "no", NULL},
+    {"ETCD_DISASTER_RECOVERY", "no", nullptr},
     {"ETCD_CONF_FILE", "hidden", "ETCD_CONFIG_FILE"},
-    {"ETCD_ON_K8S", "yes", NULL},
+    {"ETCD_ON_K8S", "yes", nullptr},
 };
 
 TEST(variable_that_asks_for_missing_protection_is_an_error,
@@ -596,8 +596,8 @@ TEST(variable_that_asks_for_missing_protection_is_an_error,
     clearenv();
     setenv(of_bitnami[_i].name, of_bitnami[_i].value, 1);
     ck_assert_int_eq(PARSE(&o, "--name=a", ),
-                     advice != NULL ? OPTIONS_BAD : OPTIONS_RUN);
-    ck_assert_msg(advice == NULL || strstr(printed, advice) != NULL, "%s",
+                     advice != nullptr ? OPTIONS_BAD : OPTIONS_RUN);
+    ck_assert_msg(advice == nullptr || strstr(printed, advice) != nullptr, "%s",
                   printed);
     ck_assert_ptr_null(strstr(printed, "hidden"));
     options_release(&o);
@@ -737,7 +737,7 @@ TEST(a_configuration_file_works_or_the_message_names_the_cause,
     struct options o;
 
     ck_assert_int_eq(parse_file(&o, files[_i].text), files[_i].result);
-    ck_assert_msg(strstr(printed, files[_i].printed) != NULL, "%s", printed);
+    ck_assert_msg(strstr(printed, files[_i].printed) != nullptr, "%s", printed);
     options_release(&o);
 }
 
@@ -836,5 +836,5 @@ TEST(help_and_version_flags_end_parsing_without_an_error)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -15,7 +15,7 @@ static const char *after_restart(const char *name)
     struct addressfile *f = addressfile_new(suite_directory(), names);
     const char *found = dns_cache_find(names, name);
 
-    found = arena_printf(&one_node.arena, "%s", found != NULL ? found : "");
+    found = arena_printf(&one_node.arena, "%s", found != nullptr ? found : "");
     addressfile_free(f);
     dns_cache_free(names);
     return found;
@@ -58,5 +58,5 @@ TEST(addresses_survive_a_restart)
 
 int main(void)
 {
-    return suite_run(one_node_setup_with_state_thread, NULL);
+    return suite_run(one_node_setup_with_state_thread, nullptr);
 }

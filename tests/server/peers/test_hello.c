@@ -110,13 +110,13 @@ static void setup(void)
 
     fake_node_init(&me, 1);
     fake_node_add_loop(&me);
-    me.clock = NULL;
+    me.clock = nullptr;
     fake_node_init(&them, 2);
     fake_node_add_loop(&them);
     fake_node_listen(&them);
     other = them.server;
     snprintf(other_url, sizeof(other_url), "http://%s", them.address);
-    rpc_server_add(other, methods, 1, NULL);
+    rpc_server_add(other, methods, 1, nullptr);
     fake_node_listen(&me); /* the member's own port */
     me.peers = peers_new(me.loop, &pc);
     peers_serve(me.peers, me.server);
@@ -164,7 +164,7 @@ TEST(C11_member_without_a_leader_connects_and_learns_of_its_removal, .runs = 2)
     build_node(1);
     if (_i == 1) {
         peers_flush(me.peers);
-        peers_set_members(me.peers, NULL, 0);
+        peers_set_members(me.peers, nullptr, 0);
     }
     other_rejects = ST_MEMBER_REMOVED;
     until(rejected != 0);
@@ -184,7 +184,7 @@ static bool sends_identity(raft_id first, raft_id last)
         {.id = 2, .name = (char *)"", .peer_urls = urls, .n_peer_urls = 1},
     };
     const struct cluster_identity identity = {.token_hash = 5, .cookie = 6};
-    struct raft_start log = fake_node_first_log(&me.arena, NULL, 2);
+    struct raft_start log = fake_node_first_log(&me.arena, nullptr, 2);
     struct raft_entry entry = log.entries[0];
     struct buffer configuration = {};
     Pawl__Peer__V1__Hello hello;
@@ -238,7 +238,7 @@ TEST(F6_address_is_named_only_for_a_member_with_a_key)
     two.peer_key[0] = 2; /* Nobody can replace a key that is known. */
     peers_bootstrap(me.peers, &two, 1);
     ck_assert_uint_eq(peers_key_of(me.peers, 2).data[0], 1);
-    peers_set_members(me.peers, NULL, 0);
+    peers_set_members(me.peers, nullptr, 0);
     peers_hello(me.peers, 2, &hello);
     ck_assert_str_eq(hello.to_address, "");
 }
@@ -295,7 +295,7 @@ TEST(A10_member_that_hangs_is_reported_and_then_disconnected)
     ck_assert_ptr_null(strstr(quorum_problem(q), "no quorum"));
     other_hangs = true;
     began_ms = clock_ms();
-    until(strstr(quorum_problem(q), "no quorum") != NULL);
+    until(strstr(quorum_problem(q), "no quorum") != nullptr);
     ck_assert(peers_is_linked(me.peers, 2));
     hear_leader();
     until(!peers_is_linked(me.peers, 2));
@@ -383,10 +383,10 @@ TEST(error_text_without_a_quorum_lists_the_unreachable_members)
     char text[160];
 
     rpc_server_free(other);
-    other = NULL;
+    other = nullptr;
     build_node(1);
     q = quorum_new(me.node, me.peers, 1, 1000);
-    until(strstr(quorum_problem(q), "refused") != NULL);
+    until(strstr(quorum_problem(q), "refused") != nullptr);
     snprintf(text, sizeof(text),
              "no quorum: 0 of 1 voting members reachable; two (%s): Connection "
              "refused, no response for ",
@@ -480,7 +480,7 @@ static void call_with_hello(struct caller *x, raft_id from, uint64_t cluster,
     x->channel =
         rpc_channel_new(incarnation == 1 ? them.loop : me.loop, &config);
     x->call = rpc_call_start(x->channel, "/pawl.peer.v1.Peer/Raft",
-                             &pawl__peer__v1__hello__descriptor, NULL, 0, 0,
+                             &pawl__peer__v1__hello__descriptor, nullptr, 0, 0,
                              &events, x);
     hello.cluster = cluster;
     hello.from = from;
@@ -518,7 +518,7 @@ TEST(last_message_of_a_dead_leader_does_not_hide_its_loss)
     call(&x, 2, CLUSTER);
     until(x.answered && peers_is_linked(me.peers, 2));
     rpc_server_free(other);
-    other = NULL;
+    other = nullptr;
     until(!peers_is_linked(me.peers, 2));
     hear_leader();
     ck_assert(raft_has_active_leader(node_raft(me.node)));
@@ -681,7 +681,7 @@ TEST(C11_link_to_a_removed_member_is_kept_for_a_while, .runs = 2)
         applier_load_removed(me.applier, 2);
     }
     began_ms = clock_ms();
-    peers_set_members(me.peers, NULL, 0);
+    peers_set_members(me.peers, nullptr, 0);
     until(count_links() == 0);
     ck_assert((clock_ms() - began_ms >= 1000) == (_i == 1));
 }

@@ -44,7 +44,7 @@ static void side_init(struct side *s, const char *secret)
     snprintf(s->dir, sizeof(s->dir), "%s", "/tmp/pawl-keys-XXXXXX");
     ck_assert_ptr_nonnull(mkdtemp(s->dir));
     s->options.member_dir = s->dir;
-    if (secret != NULL) {
+    if (secret != nullptr) {
         FILE *f;
 
         snprintf(s->secret_path, sizeof(s->secret_path), "%s/secret", s->dir);
@@ -94,7 +94,7 @@ static void listen_with(struct tls *tls)
     rpc_limits_defaults(&limits);
     server = rpc_server_new(loop, &limits);
     rpc_server_use_tls(server, tls);
-    rpc_server_add(server, methods, 1, NULL);
+    rpc_server_add(server, methods, 1, nullptr);
     ck_assert_int_eq(rpc_server_listen(server, "127.0.0.1:0", &port), 0);
     snprintf(address, sizeof(address), "127.0.0.1:%d", port);
 }
@@ -149,7 +149,7 @@ static enum grpc_code call(struct tls *tls, struct rpc_channel **channel)
     rpc_limits_defaults(&config.limits);
     *channel = rpc_channel_new(loop, &config);
     c = rpc_call_start(*channel, CHECK_PATH,
-                       &pawl__peer__v1__identify_response__descriptor, NULL, 0,
+                       &pawl__peer__v1__identify_response__descriptor, nullptr, 0,
                        WAIT_TIMEOUT_MS, &events, &o);
     rpc_call_send(c, &rq.base);
     rpc_call_half_close(c);
@@ -173,7 +173,7 @@ static enum status verdict_on_call(void)
 
 TEST(caller_needs_the_published_key)
 {
-    start(NULL, NULL);
+    start(nullptr, nullptr);
     known = trust_own_key(b.tls.trust);
     ck_assert_int_eq(verdict_on_call(), ST_OK);
     known = trust_own_key(a.tls.trust);
@@ -189,13 +189,13 @@ TEST(key_seen_at_a_members_address_is_accepted_if_none_is_published)
         .id = 7, .name = name, .peer_urls = &urls, .n_peer_urls = 1};
     struct rpc_channel *channel;
 
-    start(NULL, NULL);
+    start(nullptr, nullptr);
     ck_assert_int_eq(verdict_on_call(), ST_UNKNOWN_MEMBER_KEY);
     ck_assert_int_eq(call(a.tls.tls, &channel), GRPC_OK);
     ck_assert_int_eq(verdict, ST_UNKNOWN_MEMBER_KEY);
     trust_record_server(a.tls.trust, address, channel);
     rpc_channel_free(channel);
-    ck_assert_int_ne(call(NULL, &channel), GRPC_OK); /* this shows no key */
+    ck_assert_int_ne(call(nullptr, &channel), GRPC_OK); /* this shows no key */
     ck_assert(!trust_check_server(a.tls.trust, (struct slice){}, channel));
     trust_record_server(a.tls.trust, address, channel);
     rpc_channel_free(channel);
@@ -216,7 +216,7 @@ TEST(server_needs_the_published_key)
 {
     struct rpc_channel *channel;
 
-    start(NULL, NULL);
+    start(nullptr, nullptr);
     ck_assert_int_eq(call(b.tls.tls, &channel), GRPC_OK);
     ck_assert(
         trust_check_server(b.tls.trust, trust_own_key(a.tls.trust), channel));
@@ -236,8 +236,8 @@ static const struct {
     {secret_a, secret_a, true},
     {secret_a, "0123456789abcdef0123456789abcdef\r\n", true},
     {secret_a, secret_b, false},
-    {secret_a, NULL, false}, /* an outsider */
-    {NULL, secret_a, false}, /* a server that pretends to be a member */
+    {secret_a, nullptr, false}, /* an outsider */
+    {nullptr, secret_a, false}, /* a server that pretends to be a member */
 };
 
 TEST(both_sides_need_the_cluster_secret, .runs = ARRAY_LENGTH(secrets))
@@ -246,7 +246,7 @@ TEST(both_sides_need_the_cluster_secret, .runs = ARRAY_LENGTH(secrets))
     enum grpc_code code;
 
     start(secrets[_i].server, secrets[_i].client);
-    ck_assert(a.tls.requires_ca_or_secret == (secrets[_i].server != NULL));
+    ck_assert(a.tls.requires_ca_or_secret == (secrets[_i].server != nullptr));
     code = call(b.tls.tls, &channel);
     ck_assert_int_eq(code == GRPC_OK, secrets[_i].connects);
     ck_assert_int_eq(verdict != STATUS_COUNT, secrets[_i].connects);
@@ -258,8 +258,8 @@ TEST(clear_text_is_rejected)
 {
     struct rpc_channel *channel;
 
-    start(NULL, NULL);
-    ck_assert_int_ne(call(NULL, &channel), GRPC_OK);
+    start(nullptr, nullptr);
+    ck_assert_int_ne(call(nullptr, &channel), GRPC_OK);
     ck_assert_int_eq(verdict, STATUS_COUNT);
     rpc_channel_free(channel);
     stop();
@@ -268,7 +268,7 @@ TEST(clear_text_is_rejected)
 TEST(short_secret_is_rejected)
 {
     struct side s;
-    char *error = NULL;
+    char *error = nullptr;
 
     side_init(&s, secret_a);
     peertls_release(&s.tls);
@@ -285,7 +285,7 @@ static void write_certificate(const char *path, unsigned uses,
                               const struct cert *ca, struct cert *out)
 {
     const char *host = "127.0.0.1";
-    const struct cert_request request = {uses, path, NULL, &host, 1, 600};
+    const struct cert_request request = {uses, path, nullptr, &host, 1, 600};
     char *text;
 
     ck_assert(cert_create(&request, ca, out, &text));
@@ -308,16 +308,16 @@ TEST(F6_client_certificate_counts_as_a_member_only_if_the_flags_say_so)
     struct tls *tls;
     char *error;
 
-    start(NULL, NULL);
+    start(nullptr, nullptr);
     ck_assert_int_eq(chdir(suite_directory()), 0);
-    write_certificate("ca", CERT_CA, NULL, &ca);
+    write_certificate("ca", CERT_CA, nullptr, &ca);
     write_certificate("member", CERT_SERVER | CERT_CLIENT, &ca, &member);
     write_certificate("client", CERT_CLIENT, &ca, &client);
     tls = tls_context_new(&user, &error);
     for (unsigned f = 1; f < 2 * SHARED_CA; f++) {
         struct rpc_channel *channel;
         struct peertls p;
-#define IF(flag, value) ((f & (flag)) != 0 ? (char *)(value) : NULL)
+#define IF(flag, value) ((f & (flag)) != 0 ? (char *)(value) : nullptr)
         const struct options o = {
             .member_dir = a.dir,
             .peer_cert_file = IF(CERT, "member"),
@@ -339,7 +339,7 @@ TEST(F6_client_certificate_counts_as_a_member_only_if_the_flags_say_so)
         ck_assert_msg(peertls_init(&p, &o, &error) ==
                           (is_valid || f == SHARED_CA),
                       "flags %#x", f);
-        ck_assert((error == NULL) == (p.trust != NULL));
+        ck_assert((error == nullptr) == (p.trust != nullptr));
         if (is_valid) {
             ck_assert(p.requires_ca_or_secret && !trust_compares_keys(p.trust));
             listen_with(p.tls);
@@ -348,7 +348,7 @@ TEST(F6_client_certificate_counts_as_a_member_only_if_the_flags_say_so)
             rpc_channel_free(channel);
         }
         rpc_server_free(server);
-        server = NULL;
+        server = nullptr;
         peertls_release(&p);
         free(error);
     }
@@ -378,7 +378,7 @@ TEST(one_intact_key_file_is_enough)
     struct peer_key first, again;
     struct side s;
 
-    side_init(&s, NULL);
+    side_init(&s, nullptr);
     ck_assert_int_eq(peer_key_load(&first, s.dir), 0);
     ck_assert(!first.is_saved);
     ck_assert_int_eq(peer_key_save(&first, s.dir), 0);
@@ -408,5 +408,5 @@ TEST(one_intact_key_file_is_enough)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -72,7 +72,7 @@ static void talk(unsigned n_times, unsigned pause_ms)
     item.what_case = PAWL__PEER__V1__FORWARD__WHAT_SNAPSHOT_FROM;
     item.snapshot_from = 1;
     for (unsigned i = 0; i < n_times; i++) {
-        for (struct peer_port *p = peer_ports; p->peers != NULL; p++) {
+        for (struct peer_port *p = peer_ports; p->peers != nullptr; p++) {
             const struct raft_message m = {.type = RAFT_HEARTBEAT_RESPONSE,
                                            .from = p->node.id,
                                            .to = 3 - p->node.id,
@@ -203,7 +203,7 @@ static void idle(unsigned ms)
     for (unsigned i = 0; i < ms; i += 100) {
         for (struct peer_port *p = peer_ports; p < peer_ports + PEER_PORTS;
              p++) {
-            if (p->peers != NULL) {
+            if (p->peers != nullptr) {
                 peers_flush(p->peers);
             }
         }
@@ -268,7 +268,7 @@ static void start_without_keys(void)
     memset(list[1].peer_key, 0, sizeof(list[1].peer_key));
     peer_ports[0].config.removed_contact_ms = 60000;
     start_with(0, list, 2, true);
-    rpc_server_add(peer_ports[0].server, &method, 1, NULL);
+    rpc_server_add(peer_ports[0].server, &method, 1, nullptr);
 }
 
 /* Does member 1 take this server for the one at the address of member id? */
@@ -294,7 +294,7 @@ static enum status send_hello(raft_id server, raft_id id)
     hello.peer_urls = peer_members[3].peer_urls;
     batch.hello = &hello;
     peer_port_start(&call, server, 1, "Raft", &batch.base);
-    peer_ports_until(call.is_closed || call.response != NULL);
+    peer_ports_until(call.is_closed || call.response != nullptr);
     st = call.status;
     rpc_channel_free(call.channel);
     return st;
@@ -348,7 +348,7 @@ static bool has_report_of_2(size_t port)
     const struct member_report *r =
         node_report_of(peer_ports[port].node.node, 2);
 
-    return r != NULL && r->last->is_disk_full;
+    return r != nullptr && r->last->is_disk_full;
 }
 
 /* Member 2 has not applied the entry that adds member 3. Member 1 has applied
@@ -412,9 +412,9 @@ TEST(F6_second_process_of_a_member_sends_nothing_and_ends_after_a_while,
     ck_assert_uint_ne(term_of(4), TERM);
     if (_i == 1) {
         peers_stop(peer_ports[1].peers);
-        peers_set_members(peer_ports[1].peers, NULL, 0);
+        peers_set_members(peer_ports[1].peers, nullptr, 0);
         rpc_server_free(peer_ports[1].server);
-        peer_ports[1].server = NULL;
+        peer_ports[1].server = nullptr;
     }
     idle(6000);
     peers_send(peer_ports[2].peers, &m, 1);
@@ -453,7 +453,7 @@ static void read_hello(void *context, const Pawl__Peer__V1__Hello *h,
                        const char *address)
 {
     (void)context;
-    ck_assert_msg(h != NULL, "%s", address);
+    ck_assert_msg(h != nullptr, "%s", address);
     n_hellos++;
 }
 
@@ -496,7 +496,7 @@ TEST(message_counts_only_if_its_sender_has_sent_a_valid_hello,
     batch.messages = &(ProtobufCBinaryData){raft_message_size(&m), bytes};
     batch.n_messages = 1;
     peer_port_start(&call, 2, 1, "Raft", &batch.base);
-    peer_ports_until(call.is_closed || call.response != NULL);
+    peer_ports_until(call.is_closed || call.response != nullptr);
     ck_assert_int_eq(call.status, c->status);
     ck_assert_uint_eq(n_hellos, 1); /* Any Hello may reveal a split brain. */
     ck_assert((term_of(1) == TERM) == (c->status == ST_OK && c->id == m.from));

@@ -131,9 +131,9 @@ static void on_request(struct rpc_call *c, const ProtobufCMessage *m)
     hello.cluster = CLUSTER;
     hello.from = LEADER;
     hello.to = 1;
-    reply.hello = leader_omits_hello ? NULL : &hello;
-    n_hellos += rq->hello != NULL;
-    if (leader_answers && rq->hello != NULL) {
+    reply.hello = leader_omits_hello ? nullptr : &hello;
+    n_hellos += rq->hello != nullptr;
+    if (leader_answers && rq->hello != nullptr) {
         rpc_call_send(c, &reply.base);
     }
     for (size_t i = 0; i < rq->n_items; i++) {
@@ -180,7 +180,7 @@ static void on_raft_batch(struct rpc_call *c, const ProtobufCMessage *m)
         reject(c);
         return;
     }
-    if (batch->hello != NULL) {
+    if (batch->hello != nullptr) {
         hello.cluster = CLUSTER;
         hello.from = LEADER;
         hello.to = 1;
@@ -213,7 +213,7 @@ static void leader_listens(const char *address)
 
     rpc_limits_defaults(&limits);
     leader = rpc_server_new(me.loop, &limits);
-    rpc_server_add(leader, methods, ARRAY_LENGTH(methods), NULL);
+    rpc_server_add(leader, methods, ARRAY_LENGTH(methods), nullptr);
     ck_assert_int_eq(rpc_server_listen(leader, address, &port), 0);
     snprintf(leader_address, sizeof(leader_address), HOST ":%d", port);
 }
@@ -221,7 +221,7 @@ static void leader_listens(const char *address)
 static void leader_is_gone(void)
 {
     rpc_server_free(leader);
-    leader = NULL;
+    leader = nullptr;
 }
 
 /* ---- one write ----------------------------------------------------------- */
@@ -486,8 +486,8 @@ static struct rpc_channel *leader_calls(struct rpc_server **server)
     config.address = address;
     channel = rpc_channel_new(me.loop, &config);
     their_stream = rpc_call_start(channel, "/pawl.peer.v1.Peer/Raft",
-                                  &pawl__peer__v1__hello__descriptor, NULL, 0,
-                                  0, &events, NULL);
+                                  &pawl__peer__v1__hello__descriptor, nullptr, 0,
+                                  0, &events, nullptr);
     say_hello();
     return channel;
 }
@@ -552,7 +552,7 @@ static void on_answer(struct rpc_call *c, const ProtobufCMessage *m)
         (const Pawl__Peer__V1__ForwardReply *)m;
     struct requester *a = rpc_call_context(c);
 
-    a->n_hellos += reply->hello != NULL;
+    a->n_hellos += reply->hello != nullptr;
     a->n_answers += (unsigned)reply->n_items;
     if (reply->n_items > 0) {
         a->last = reply->items[reply->n_items - 1]->request;
@@ -567,7 +567,7 @@ static struct rpc_call *ask(struct rpc_channel *channel, struct requester *a)
     Pawl__Peer__V1__Hello hello = PAWL__PEER__V1__HELLO__INIT;
     struct rpc_call *call = rpc_call_start(
         channel, "/pawl.peer.v1.Peer/Forward",
-        &pawl__peer__v1__forward_reply__descriptor, NULL, 0, 0, &events, a);
+        &pawl__peer__v1__forward_reply__descriptor, nullptr, 0, 0, &events, a);
 
     hello.cluster = CLUSTER;
     hello.from = LEADER;
@@ -683,7 +683,7 @@ static unsigned n_impossible;
 static void count_impossible(enum log_level level, const char *text)
 {
     n_impossible +=
-        level == LOG_ERROR && strstr(text, "implausibly far ahead") != NULL;
+        level == LOG_ERROR && strstr(text, "implausibly far ahead") != nullptr;
 }
 
 static ProtobufCBinaryData encode(const struct raft_message *m)

@@ -29,7 +29,7 @@ static void create(const char *path)
 
 static bool succeeds(char *error)
 {
-    bool is_null = error == NULL;
+    bool is_null = error == nullptr;
 
     free(error);
     return is_null;
@@ -168,5 +168,5 @@ TEST(F6_bootstrap_marker_that_cannot_be_read_is_an_error, .runs = 2)
 
 int main(void)
 {
-    return suite_run(setup, NULL);
+    return suite_run(setup, nullptr);
 }

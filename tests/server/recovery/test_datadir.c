@@ -109,7 +109,7 @@ static void finish_force(void)
     datadir_release(&dir);
     ck_assert_pstr_eq(force_new_cluster_finish(suite_directory(),
                                                &(struct bootstrap_marker){}),
-                      NULL);
+                      nullptr);
     ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     ck_assert_uint_ne(dir.cluster_id, CORRUPT_DIR_CLUSTER);
     ck_assert_uint_eq(dir.member_id, CORRUPT_DIR_SELF);
@@ -117,7 +117,7 @@ static void finish_force(void)
 
 static void force(void)
 {
-    ck_assert_pstr_eq(prepare_force(), NULL);
+    ck_assert_pstr_eq(prepare_force(), nullptr);
     finish_force();
 }
 
@@ -151,7 +151,7 @@ TEST(F6_unreadable_directory_is_not_treated_as_empty)
     char *path = corrupt_dir_path("loop");
 
     ck_assert_int_eq(symlink("loop", path), 0);
-    ck_assert_int_eq(datadir_scan(&dir, path, NULL), DATADIR_FAILED);
+    ck_assert_int_eq(datadir_scan(&dir, path, nullptr), DATADIR_FAILED);
     ck_assert_ptr_nonnull(strstr(dir.error, path));
     free(path);
 }
@@ -163,7 +163,7 @@ TEST(F6_name_that_cannot_be_checked_is_not_treated_as_missing, .runs = 2)
     corrupt_dir_make();
     remove_here("state.db");
     ck_assert_int_eq(symlink(path, path), 0);
-    ck_assert_int_eq(datadir_scan(&dir, suite_directory(), NULL),
+    ck_assert_int_eq(datadir_scan(&dir, suite_directory(), nullptr),
                      DATADIR_FAILED);
     free(path);
 }
@@ -239,8 +239,8 @@ TEST(F6_directory_that_is_not_empty_gets_no_new_member)
         make_file("reserve");
         ck_assert_msg(corrupt_dir_start(&dir) == DATADIR_FAILED, "%s",
                       leftovers[i]);
-        ck_assert_msg(strstr(dir.error, suite_directory()) != NULL &&
-                          strstr(dir.error, leftovers[i]) != NULL,
+        ck_assert_msg(strstr(dir.error, suite_directory()) != nullptr &&
+                          strstr(dir.error, leftovers[i]) != nullptr,
                       "%s: %s", leftovers[i], dir.error);
         ck_assert(!corrupt_dir_exists("raft.db"));
         datadir_release(&dir);
@@ -253,7 +253,7 @@ TEST(F6_marker_for_etcd_shows_that_a_member_has_lost_its_data)
 {
     claim_mark(suite_directory());
     ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_FAILED);
-    ck_assert_msg(strstr(dir.error, "is not empty") != NULL, "%s", dir.error);
+    ck_assert_msg(strstr(dir.error, "is not empty") != nullptr, "%s", dir.error);
 }
 
 static const char *const files_of_etcd[] = {"snap/db", "wal/0-0.wal"};
@@ -312,7 +312,7 @@ TEST(interrupted_first_start_is_retried)
 
     for (size_t i = 0; i < ARRAY_LENGTH(states); i++) {
         write_step(BOOTSTRAP_FIRST_START);
-        for (size_t k = 0; k < 4 && states[i][k] != NULL; k++) {
+        for (size_t k = 0; k < 4 && states[i][k] != nullptr; k++) {
             make_file(states[i][k]);
         }
         ck_assert_msg(corrupt_dir_start(&dir) == DATADIR_OK, "%s", dir.error);
@@ -327,7 +327,7 @@ TEST(interrupted_first_start_is_retried)
 TEST(F11_state_that_was_marked_as_diverged_is_set_aside)
 {
     corrupt_dir_make();
-    markers_write(suite_directory(), MARKER_DIVERGED, NULL);
+    markers_write(suite_directory(), MARKER_DIVERGED, nullptr);
     ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     ck_assert(corrupt_dir_exists("state.db.corrupt-1"));
     ck_assert(!corrupt_dir_exists("diverged"));
@@ -627,7 +627,7 @@ static void rewrite_log(size_t n_initial_members)
     corrupt_dir_break_page("raft.db", "entry");
     ck_assert_int_eq(corrupt_dir_start_with(&dir, &config), DATADIR_OK);
     ck_assert_int_eq(append_next(CORRUPT_DIR_ENTRIES + 1), RAFT_STORE_CORRUPT);
-    markers_write(suite_directory(), MARKER_REWRITE_LOG, NULL);
+    markers_write(suite_directory(), MARKER_REWRITE_LOG, nullptr);
     datadir_release(&dir);
     ck_assert_int_eq(corrupt_dir_start_with(&dir, &config), DATADIR_CORRUPT);
     ck_assert_int_eq(corrupt_dir_repair(&dir, CORRUPT_DIR_ENTRIES + 1),
@@ -660,7 +660,7 @@ TEST(F4_unwritable_log_that_is_also_outdated_is_repaired)
 {
     corrupt_dir_make();
     write_metadata(7, 2);
-    markers_write(suite_directory(), MARKER_REWRITE_LOG, NULL);
+    markers_write(suite_directory(), MARKER_REWRITE_LOG, nullptr);
     ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_CORRUPT);
 
     ck_assert_int_eq(repair(), DATADIR_OK);
@@ -703,7 +703,7 @@ static enum statedb_status put_into(struct statedb *db)
 static void make_state(void)
 {
     corrupt_dir_make();
-    state_machine_init(&machine, NULL, NULL);
+    state_machine_init(&machine, nullptr, nullptr);
     ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     for (int i = 0; i < 5; i++) {
         ck_assert_int_eq(put_into(dir.statedb), STATEDB_OK);
@@ -751,7 +751,7 @@ static void make_unwritable_state(void)
     corrupt_dir_break_page("state.db", "revisions");
     ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     ck_assert_int_eq(put_into(dir.statedb), STATEDB_CORRUPT);
-    markers_write(suite_directory(), MARKER_REWRITE_STATE, NULL);
+    markers_write(suite_directory(), MARKER_REWRITE_STATE, nullptr);
     datadir_release(&dir);
 }
 
@@ -763,7 +763,7 @@ TEST(F2_state_that_cannot_be_written_goes_into_a_new_file)
     ck_assert(corrupt_dir_exists("state.db.corrupt-1"));
     ck_assert(!corrupt_dir_exists("state.db.rewrite"));
     state_machine_release(&machine);
-    state_machine_init(&machine, NULL, NULL);
+    state_machine_init(&machine, nullptr, nullptr);
     for (int i = 0; i < 5; i++) {
         state_machine_put(&machine, "key", "value", 0);
     }
@@ -858,7 +858,7 @@ TEST(F2_state_with_a_bad_row_is_set_aside, .runs = 2)
     corrupt_dir_sql_in("state.db", "UPDATE revisions SET value = x'00' "
                                    "WHERE mod_revision = 3");
     if (_i == 1) {
-        markers_write(suite_directory(), MARKER_REWRITE_STATE, NULL);
+        markers_write(suite_directory(), MARKER_REWRITE_STATE, nullptr);
     }
     ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     ck_assert_uint_eq(applier_index(dir.applier), 0);
@@ -880,7 +880,7 @@ TEST(F2_state_whose_corruption_survives_a_rewrite_is_set_aside)
         "PRAGMA writable_schema = ON; UPDATE sqlite_schema SET sql = "
         "replace(sql, 'index INTEGER', 'index INTEGER NOT NULL') WHERE name = "
         "'raft'");
-    markers_write(suite_directory(), MARKER_REWRITE_STATE, NULL);
+    markers_write(suite_directory(), MARKER_REWRITE_STATE, nullptr);
     ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     ck_assert_uint_eq(applier_index(dir.applier), 0);
     ck_assert(!corrupt_dir_exists("state.db.repairing"));
@@ -891,7 +891,7 @@ TEST(F2_state_whose_corruption_survives_a_rewrite_is_set_aside)
 static void reconfigure(const struct member *voters, size_t n, raft_index index)
 {
     struct raft_entry e = {
-        CORRUPT_DIR_ENTRIES + 1, 2, RAFT_ENTRY_CONFIG, 0, NULL, 0};
+        CORRUPT_DIR_ENTRIES + 1, 2, RAFT_ENTRY_CONFIG, 0, nullptr, 0};
     const struct raft_entry first = corrupt_dir_entry(1);
     const struct raft_entry *at_index = index == e.index ? &e : &first;
     struct raft_configuration c;
@@ -924,7 +924,7 @@ TEST(F2_repair_asks_each_other_member_that_a_file_lists, .runs = 3)
     voters[1].id = 4;
     reconfigure(voters, _i < 2 ? 2 : 1, _i == 1 ? CORRUPT_DIR_ENTRIES + 1 : 0);
     if (_i == 2) {
-        state_machine_init(&machine, NULL, NULL);
+        state_machine_init(&machine, nullptr, nullptr);
         machine.term = 2;
         state_machine_configure(&machine, 4);
         ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
@@ -947,7 +947,7 @@ TEST(F2_repair_takes_members_only_from_intact_and_newer_configurations)
     enum { APPLIED, COMMAND, CORRUPT, INVALID, NO_URL, OLD_KEY, KEY, NO_KEY };
     uint64_t checksum = 0;
 
-    state_machine_init(&machine, NULL, NULL);
+    state_machine_init(&machine, nullptr, nullptr);
     state_machine_configure(&machine, 2);
     for (raft_index i = APPLIED; i <= NO_KEY; i++) {
         struct member m = corrupt_dir_members[1];
@@ -970,7 +970,7 @@ TEST(F2_repair_takes_members_only_from_intact_and_newer_configurations)
     dir.member_id = CORRUPT_DIR_SELF;
     dir.corruption.kind = DIAG_LOG_MISSING; /* so that no file is read */
     (void)inspect_salvage(&dir);
-    dir.applier = NULL;
+    dir.applier = nullptr;
     state_machine_release(&machine);
     ck_assert(dir.others.n == 2 && dir.others.list[0].id == 2);
     ck_assert_uint_eq(dir.others.list[1].peer_key[0], KEY);
@@ -982,7 +982,7 @@ TEST(F4_state_may_differ_from_its_entry_only_as_a_snapshot_of_another_term)
     struct raft_entry entries[3] = {};
     struct datadir d = {.state_path = (char *)"", .log.entries = entries};
 
-    state_machine_init(&machine, NULL, NULL);
+    state_machine_init(&machine, nullptr, nullptr);
     state_machine_put(&machine, "key", "1", 0);
     state_machine_put(&machine, "key", "2", 0);
     d.applier = machine.applier;
@@ -1206,7 +1206,7 @@ static void install_state(raft_index index)
     char *path = corrupt_dir_path("state.db"), error[DATADIR_ERROR_BYTES];
 
     corrupt_dir_make();
-    state_machine_init(&machine, NULL, NULL);
+    state_machine_init(&machine, nullptr, nullptr);
     machine.term = 3;
     ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     dir.log.entries[14].checksum++; /* the state has another entry 15 */
@@ -1242,7 +1242,7 @@ TEST(D4_log_continues_after_a_snapshot_that_it_does_not_contain, .runs = 2)
     ck_assert(start.first_prev_index == 15 && start.first_prev_term == 3);
     ck_assert_uint_eq(start.first_prev_checksum, applier_checksum(dir.applier));
     ck_assert(start.hard_state.term == 4 && start.hard_state.commit == 15);
-    ck_assert(start.configuration->n_servers == 3 && start.snapshot == NULL);
+    ck_assert(start.configuration->n_servers == 3 && start.snapshot == nullptr);
     datadir_release(&dir);
     config.force = true; /* the state is now the only copy, but it is intact */
     ck_assert_int_eq(corrupt_dir_start_with(&dir, &config), DATADIR_OK);
@@ -1378,11 +1378,11 @@ TEST(J08_force_is_not_finished_from_a_corrupt_marker)
     struct bootstrap_marker marker;
 
     ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
-    ck_assert_pstr_eq(prepare_force(), NULL);
+    ck_assert_pstr_eq(prepare_force(), nullptr);
     datadir_release(&dir);
     ck_assert_int_eq(truncate(path, 20), 0); /* within the cluster id */
     error = force_new_cluster_finish(suite_directory(), &marker);
-    ck_assert(error != NULL && strstr(error, "cannot read") != NULL);
+    ck_assert(error != nullptr && strstr(error, "cannot read") != nullptr);
     free(error);
     free(path);
 }
@@ -1459,7 +1459,7 @@ TEST(interrupted_restore_is_rejected_until_it_is_retried)
     ck_assert_ptr_nonnull(strstr(dir.error, "restoring.db"));
     datadir_release(&dir);
     restore();
-    ck_assert_pstr_eq(restored_cluster_read(&r, suite_directory()), NULL);
+    ck_assert_pstr_eq(restored_cluster_read(&r, suite_directory()), nullptr);
     ck_assert_uint_eq(r.member_id, 9);
     restored_cluster_release(&r);
 }
@@ -1490,5 +1490,5 @@ TEST(partly_written_marker_files_are_removed_at_the_start)
 
 int main(void)
 {
-    return suite_run(NULL, teardown);
+    return suite_run(nullptr, teardown);
 }

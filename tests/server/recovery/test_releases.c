@@ -50,7 +50,7 @@ static struct applier *load_final_state(const struct datadir *d)
     struct applier *a = applier_new();
     struct statedb *db;
 
-    ck_assert_msg(statedb_open(path, NULL, d->cluster_id, d->member_id, &db,
+    ck_assert_msg(statedb_open(path, nullptr, d->cluster_id, d->member_id, &db,
                                error, sizeof(error)) == STATEDB_OK,
                   "%s", error);
     ck_assert_msg(statedb_load(db, a) == STATEDB_OK, "%s", statedb_error(db));
@@ -74,7 +74,7 @@ static void check_release(const char *archive)
     struct datadir d = {};
 
     run(mem_printf("tar -C '%s' -xf '%s'", suite_directory(), archive));
-    ck_assert_msg(datadir_scan(&d, path, NULL) == DATADIR_OK &&
+    ck_assert_msg(datadir_scan(&d, path, nullptr) == DATADIR_OK &&
                       datadir_load(&d, &config) == DATADIR_OK,
                   "%s: %s", archive, d.error);
     ck_assert_uint_gt(applier_index(d.applier), 0); /* not quarantined */
@@ -93,10 +93,10 @@ TEST(J9_log_of_a_release_gives_the_same_digest_as_in_that_release)
 {
     const char *top = getenv("PAWL_TOP");
     char *pattern =
-        mem_printf("%s/tests/releases/*/files.tar.gz", top != NULL ? top : ".");
+        mem_printf("%s/tests/releases/*/files.tar.gz", top != nullptr ? top : ".");
     glob_t found;
 
-    ck_assert_msg(glob(pattern, 0, NULL, &found) == 0,
+    ck_assert_msg(glob(pattern, 0, nullptr, &found) == 0,
                   "run from the top of the tree, or set PAWL_TOP");
     for (size_t i = 0; i < found.gl_pathc; i++) {
         check_release(found.gl_pathv[i]);
@@ -107,5 +107,5 @@ TEST(J9_log_of_a_release_gives_the_same_digest_as_in_that_release)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

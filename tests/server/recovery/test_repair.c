@@ -103,7 +103,7 @@ static void teardown(void)
 {
     for (struct server *s = servers; s < servers + PEER_PORTS; s++) {
         rpc_server_free(peer_ports[s - servers].server);
-        peer_ports[s - servers].server = NULL;
+        peer_ports[s - servers].server = nullptr;
         repair_free(s->repair);
         raft_store_content_release(&s->salvage.log);
         members_release(&s->others);
@@ -145,7 +145,7 @@ static void begin_repair(raft_id id, raft_index compacted, unsigned corrupt)
     }
     s->salvage.has_end = true;
     s->salvage.wanted = last;
-    (void)raft_store_salvage_offer(&s->salvage, NULL, 0);
+    (void)raft_store_salvage_offer(&s->salvage, nullptr, 0);
     for (size_t i = 0; i < 3; i++) {
         if (i + 1 != id) {
             members_put(&s->others, &peer_members[i]);
@@ -276,7 +276,7 @@ static unsigned n_warnings, n_missing_entries;
 static void count_warning(enum log_level level, const char *text)
 {
     n_warnings += level >= LOG_WARN;
-    n_missing_entries += strstr(text, "does not have the entry") != NULL;
+    n_missing_entries += strstr(text, "does not have the entry") != nullptr;
 }
 
 /* _i: each reply takes 4 s instead of 2 s, which deserves a warning. */
@@ -347,7 +347,7 @@ TEST(repair_that_is_freed_leaves_no_timer_and_no_connection)
 
     begin_repair(1, 0, ALL_ENTRIES);
     repair_free(servers[0].repair);
-    servers[0].repair = NULL;
+    servers[0].repair = nullptr;
     ck_assert_int_eq(event_base_get_num_events(base, EVENT_BASE_COUNT_ADDED),
                      n_events);
 }
@@ -372,7 +372,7 @@ TEST(A15_removal_is_believed_only_if_no_running_member_replies, .runs = 3)
     rpc_limits_defaults(&limits);
     server = rpc_server_new(peer_loop, &limits);
     rpc_server_use_tls(server, peer_ports[1].tls.tls);
-    rpc_server_add(server, &method, 1, NULL);
+    rpc_server_add(server, &method, 1, nullptr);
     ck_assert_int_eq(rpc_server_listen(server, "127.0.0.1:0", &port), 0);
     peer_members[1].peer_urls[0] =
         arena_printf(&peer_arena, "http://127.0.0.1:%d", port);
@@ -400,7 +400,7 @@ TEST(member_serves_its_new_log_after_the_repair)
     peer_ports_until(result_of(1) == REPAIR_DONE);
     repair_end(servers[0].repair);
     rpc_server_free(peer_ports[1].server);
-    peer_ports[1].server = NULL;
+    peer_ports[1].server = nullptr;
     run_member(1, N_ENTRIES, true);
     begin_repair(3, 0, ALL_ENTRIES);
     pass_retries();
@@ -481,12 +481,12 @@ TEST(F6_only_a_member_with_its_key_gets_entries, .runs = 2)
     } else {
         begin_repair(1, 0, 0);
     }
-    ck_assert_ptr_null(fetch(2, NULL, 1).response);
+    ck_assert_ptr_null(fetch(2, nullptr, 1).response);
     for (unsigned fault = 0; fault <= 3; fault++) {
         hello = hello_of(2, fault == 1 ? 3 : 1);
         hello.cluster += fault == 2;
         hello.version += fault == 3;
-        ck_assert((fetch(2, &hello, 1).response != NULL) == (fault == 0));
+        ck_assert((fetch(2, &hello, 1).response != nullptr) == (fault == 0));
     }
     for (raft_id caller = 2; caller <= OUTSIDER; caller++) {
         for (raft_id claimed = 2; claimed <= OUTSIDER; claimed++) {
@@ -494,9 +494,9 @@ TEST(F6_only_a_member_with_its_key_gets_entries, .runs = 2)
 
             hello = hello_of(claimed, 1);
             c = fetch(caller, &hello, 1);
-            ck_assert((c.response != NULL) ==
+            ck_assert((c.response != nullptr) ==
                       (caller == claimed && caller != OUTSIDER));
-            ck_assert((c.response != NULL) == (c.status == ST_OK));
+            ck_assert((c.response != nullptr) == (c.status == ST_OK));
         }
     }
 }

@@ -42,7 +42,7 @@ static char *replace_log(raft_index n_entries)
     }
     error = replace_write_log(ids, &log);
     raft_store_content_release(&log);
-    return error != NULL ? error : replace_commit(ids.path);
+    return error != nullptr ? error : replace_commit(ids.path);
 }
 
 static size_t count_entries(void)
@@ -76,8 +76,8 @@ TEST(D4_old_log_stays_unless_the_new_one_is_complete, .runs = 2)
         error = replace_log(n_new);
         has_failed = sql_fault.code != 0;
         sql_fault = (struct sql_fault){};
-        ck_assert_msg(has_failed || error == NULL, "%s", error);
-        n_old = error == NULL ? n_new : n_old;
+        ck_assert_msg(has_failed || error == nullptr, "%s", error);
+        n_old = error == nullptr ? n_new : n_old;
         ck_assert_msg(count_entries() == n_old, "call %ld has failed", n);
         ck_assert(!files_exist("raft.db.repairing")); /* it may fill the disk */
         free(error);
@@ -153,11 +153,11 @@ TEST(D4_failed_replacement_leaves_the_old_file_or_the_new_one_without_a_wal,
         calls_until_failure = n;
         error = _i == 1 ? replace_overwrite("db") : replace_commit("db");
         calls_until_failure = 0;
-        ck_assert_msg((error != NULL) == has_failed, "call %ld", n);
-        ck_assert(_i == 0 || replace_overwrite("db") == NULL);
+        ck_assert_msg((error != nullptr) == has_failed, "call %ld", n);
+        ck_assert(_i == 0 || replace_overwrite("db") == nullptr);
         ck_assert_ptr_null(replace_recover("db"));
         if (has_text("db", "old")) {
-            ck_assert(_i == 0 && error != NULL);
+            ck_assert(_i == 0 && error != nullptr);
             ck_assert(has_text("db-wal", "old WAL"));
         } else {
             ck_assert(has_text("db", "new") && !files_exist("db-wal"));
@@ -200,17 +200,17 @@ static void lose_entry(void)
 
 static void mark_log(void)
 {
-    markers_write(suite_directory(), MARKER_REWRITE_LOG, NULL);
+    markers_write(suite_directory(), MARKER_REWRITE_LOG, nullptr);
 }
 
 static void mark_state(void)
 {
-    markers_write(suite_directory(), MARKER_REWRITE_STATE, NULL);
+    markers_write(suite_directory(), MARKER_REWRITE_STATE, nullptr);
 }
 
 static void mark_divergence(void)
 {
-    markers_write(suite_directory(), MARKER_DIVERGED, NULL);
+    markers_write(suite_directory(), MARKER_DIVERGED, nullptr);
 }
 
 static void overwrite_state(void)
@@ -277,11 +277,11 @@ TEST(J8_forced_cluster_has_both_files_or_neither_after_a_failure, .runs = 2)
         sql_fault = (struct sql_fault){.n = _i == 1 ? n : 0};
         error = force_prepare(&dir, self);
         datadir_release(&dir);
-        error = error != NULL ? error : force_new_cluster_finish(".", &marker);
+        error = error != nullptr ? error : force_new_cluster_finish(".", &marker);
         calls_until_failure = 0;
         /* Only a failure to keep the history is no error. */
-        ck_assert_msg(_i == 1 || (error != NULL) == has_failed ||
-                          (error == NULL && !files_exist(HISTORY)),
+        ck_assert_msg(_i == 1 || (error != nullptr) == has_failed ||
+                          (error == nullptr && !files_exist(HISTORY)),
                       "call %ld", n);
         ck_assert(!files_exist(HISTORY ".repairing"));
         has_failed = has_failed || sql_fault.code != 0;
@@ -290,7 +290,7 @@ TEST(J8_forced_cluster_has_both_files_or_neither_after_a_failure, .runs = 2)
         ck_assert_ptr_null(markers_read_bootstrap(".", &marker));
         ck_assert_int_ne(marker.step, BOOTSTRAP_FORCING);
         ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
-        ck_assert(error != NULL || dir.cluster_id != CORRUPT_DIR_CLUSTER);
+        ck_assert(error != nullptr || dir.cluster_id != CORRUPT_DIR_CLUSTER);
         ck_assert(!files_exist("state.db.corrupt-1"));
         datadir_release(&dir);
         free(error);
@@ -299,5 +299,5 @@ TEST(J8_forced_cluster_has_both_files_or_neither_after_a_failure, .runs = 2)
 
 int main(void)
 {
-    return suite_run(setup, NULL);
+    return suite_run(setup, nullptr);
 }

@@ -36,8 +36,8 @@ static void start(void)
     ck_assert_int_eq(inspect_open_state(&dir).kind, DIAG_OK);
     scrub = (struct scrub){.member_dir = suite_directory()};
     scrub_resume(&scrub, dir.statedb);
-    log_thread = logthread_new(base, dir.store, NULL, NULL);
-    state_thread = statethread_new(base, dir.statedb, NULL, NULL);
+    log_thread = logthread_new(base, dir.store, nullptr, nullptr);
+    state_thread = statethread_new(base, dir.statedb, nullptr, nullptr);
 }
 
 static void stop(bool is_crash)
@@ -67,7 +67,7 @@ static void setup(void)
     base = event_base_new();
     corrupt_dir_make();
     ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
-    state_machine_init(&m, NULL, NULL);
+    state_machine_init(&m, nullptr, nullptr);
     for (int i = 0; i < 1750; i++) {
         state_machine_put(&m, "key", "value", 0);
     }
@@ -128,7 +128,7 @@ TEST(F7_log_thread_gets_its_step_while_the_state_thread_waits)
     scrub.is_running = true;
     scrub_step(&scrub, log_thread, state_thread, false);
     logthread_free(log_thread); /* it finishes its jobs first */
-    log_thread = NULL;
+    log_thread = nullptr;
 
     raft_store_get_stats(dir.store, &after);
     ck_assert_uint_gt(after.checkpoints, before.checkpoints);
@@ -177,7 +177,7 @@ static bool has_released;
 static void note_release(enum log_level level, const char *text)
 {
     (void)level;
-    has_released |= strstr(text, "releasing the disk reserve") != NULL;
+    has_released |= strstr(text, "releasing the disk reserve") != nullptr;
 }
 
 TEST(F7_step_survives_a_locked_file_and_uses_the_reserve_on_a_full_disk,

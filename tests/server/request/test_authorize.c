@@ -36,48 +36,48 @@ static const struct row {
     const char *request;
     const char *error; /* NULL: it is permitted */
 } rows[] = {
-    {KV "Range", "anna", "{\"key\":<a/1>}", NULL},
+    {KV "Range", "anna", "{\"key\":<a/1>}", nullptr},
     {KV "Range", "anna", "{\"key\":<b>}", DENIED},
     {KV "Range", "willy", "{\"key\":<a/1>}", DENIED},
-    {KV "Range", "solo", "{\"key\":<a/1>}", NULL},
+    {KV "Range", "solo", "{\"key\":<a/1>}", nullptr},
     {KV "Range", "solo", "{\"key\":<a/1>,\"range_end\":<a/2>}", DENIED},
     {KV "Range", "solo", "{\"key\":<a/1>,\"range_end\":<\\0>}", DENIED},
-    {KV "Range", "anna", "{\"key\":<a/>,\"range_end\":<a0>}", NULL},
+    {KV "Range", "anna", "{\"key\":<a/>,\"range_end\":<a0>}", nullptr},
     {KV "Range", "anna", "{\"key\":<a/>,\"range_end\":<a1>}", DENIED},
     {KV "Range", "anna", "{\"key\":<a/>,\"range_end\":<\\0>}", DENIED},
     {KV "Range", "anna", "{\"key\":<\\0>,\"range_end\":<\\0>}", DENIED},
     {KV "Range", "anna", "{\"key\":<b>,\"serializable\":true}", DENIED},
     {KV "Range", "anna", "{\"key\":<b>,\"count_only\":true}", DENIED},
     {KV "Range", "anna", "{\"key\":<b>,\"revision\":2}", DENIED},
-    {KV "Range", NULL, "{\"key\":<a/1>}", NOBODY},
+    {KV "Range", nullptr, "{\"key\":<a/1>}", NOBODY},
     {KV "Range", "invalid", "{\"key\":<a/1>}", INVALID},
-    {KV "Range", "root", "{\"key\":<b>}", NULL},
-    {KV "RangeStream", "anna", "{\"key\":<a/>,\"range_end\":<a0>}", NULL},
+    {KV "Range", "root", "{\"key\":<b>}", nullptr},
+    {KV "RangeStream", "anna", "{\"key\":<a/>,\"range_end\":<a0>}", nullptr},
     {KV "RangeStream", "anna", "{\"key\":<a/>,\"range_end\":<\\0>}", DENIED},
 
-    {KV "Put", "anna", "{\"key\":<a/3>}", NULL},
+    {KV "Put", "anna", "{\"key\":<a/3>}", nullptr},
     {KV "Put", "anna", "{\"key\":<b>}", DENIED},
     {KV "Put", "rita", "{\"key\":<a/1>}", DENIED},
-    {KV "Put", NULL, "{\"key\":<a/1>}", NOBODY},
-    {KV "Put", "willy", "{\"key\":<a/1>}", NULL},
+    {KV "Put", nullptr, "{\"key\":<a/1>}", NOBODY},
+    {KV "Put", "willy", "{\"key\":<a/1>}", nullptr},
     {KV "Put", "willy", "{\"key\":<a/1>,\"prev_kv\":true}", DENIED},
     /*
      * A user who attaches a key to a lease could make others renew or revoke
      * it.
      */
-    {KV "Put", "anna", "{\"key\":<a/1>,\"lease\":11}", NULL},
+    {KV "Put", "anna", "{\"key\":<a/1>,\"lease\":11}", nullptr},
     {KV "Put", "anna", "{\"key\":<a/1>,\"lease\":12}", DENIED},
     {KV "Put", "anna", "{\"key\":<a/1>,\"lease\":13}", DENIED},
 
-    {KV "DeleteRange", "anna", "{\"key\":<a/>,\"range_end\":<a0>}", NULL},
+    {KV "DeleteRange", "anna", "{\"key\":<a/>,\"range_end\":<a0>}", nullptr},
     {KV "DeleteRange", "anna", "{\"key\":<a/>,\"range_end\":<c>}", DENIED},
     {KV "DeleteRange", "anna", "{\"key\":<\\0>,\"range_end\":<\\0>}", DENIED},
     {KV "DeleteRange", "rita", "{\"key\":<a/1>}", DENIED},
-    {KV "DeleteRange", "willy", "{\"key\":<a/1>}", NULL},
+    {KV "DeleteRange", "willy", "{\"key\":<a/1>}", nullptr},
     {KV "DeleteRange", "willy", "{\"key\":<a/1>,\"prev_kv\":true}", DENIED},
 
     /* A comparison reveals a value; so does the choice of a list. */
-    {KV "Txn", "anna", "{\"compare\":[{\"key\":<a/1>,\"version\":1}]}", NULL},
+    {KV "Txn", "anna", "{\"compare\":[{\"key\":<a/1>,\"version\":1}]}", nullptr},
     {KV "Txn", "anna",
      "{\"compare\":[{\"target\":\"VALUE\",\"key\":<b>,\"value\":<secret>}]}",
      DENIED},
@@ -97,7 +97,7 @@ static const struct row {
      DENIED},
     {KV "Txn", "anna", "{\"failure\":[{\"request_put\":{\"key\":<b>}}]}",
      DENIED},
-    {KV "Txn", "anna", NESTED("{\"request_put\":{\"key\":<a/1>}}"), NULL},
+    {KV "Txn", "anna", NESTED("{\"request_put\":{\"key\":<a/1>}}"), nullptr},
     {KV "Txn", "anna", NESTED("{\"request_put\":{\"key\":<b>}}"), DENIED},
     {KV "Txn", "anna", NESTED("{\"request_range\":{\"key\":<b>}}"), DENIED},
     {KV "Txn", "anna",
@@ -113,49 +113,49 @@ static const struct row {
      DENIED},
     {KV "Txn", "anna", NESTED("{\"request_put\":{\"key\":<a/1>,\"lease\":12}}"),
      DENIED},
-    {KV "Txn", NULL, "{}", NOBODY},
+    {KV "Txn", nullptr, "{}", NOBODY},
     {KV "Compact", "anna", "{\"revision\":2}", DENIED},
-    {"/pawl.v1.History/Changes", "solo", "{\"key\":<a/1>}", NULL},
+    {"/pawl.v1.History/Changes", "solo", "{\"key\":<a/1>}", nullptr},
     {"/pawl.v1.History/Changes", "willy", "{\"key\":<a/1>}", DENIED},
-    {"/pawl.v1.History/RevisionAt", "nina", "{}", NULL},
-    {"/pawl.v1.History/RevisionAt", NULL, "{}", NOBODY},
+    {"/pawl.v1.History/RevisionAt", "nina", "{}", nullptr},
+    {"/pawl.v1.History/RevisionAt", nullptr, "{}", NOBODY},
 
     {WATCH, "anna", "{\"create_request\":{\"key\":<a/>,\"range_end\":<a0>}}",
-     NULL},
+     nullptr},
     {WATCH, "anna", "{\"create_request\":{\"key\":<b>}}", DENIED},
     {WATCH, "willy", "{\"create_request\":{\"key\":<a/1>}}", DENIED},
-    {WATCH, "solo", "{\"create_request\":{\"key\":<a/1>}}", NULL},
+    {WATCH, "solo", "{\"create_request\":{\"key\":<a/1>}}", nullptr},
     {WATCH, "solo", "{\"create_request\":{\"key\":<a/1>,\"range_end\":<\\0>}}",
      DENIED},
     {WATCH, "anna", "{\"create_request\":{\"range_end\":<\\0>}}", DENIED},
     {WATCH, "anna", "{\"create_request\":{\"key\":<b>,\"start_revision\":2}}",
      DENIED},
-    {WATCH, NULL, "{\"create_request\":{\"key\":<a/1>}}", NOBODY},
+    {WATCH, nullptr, "{\"create_request\":{\"key\":<a/1>}}", NOBODY},
     {WATCH, "invalid", "{\"create_request\":{\"key\":<a/1>}}", INVALID},
 
-    {LEASE "LeaseGrant", "nina", "{\"TTL\":10}", NULL},
-    {LEASE "LeaseGrant", NULL, "{\"TTL\":10}", NOBODY},
-    {"/pawl.v1.Session/Open", "nina", "{\"TTL\":10}", NULL},
-    {"/pawl.v1.Session/Open", NULL, "{\"TTL\":10}", NOBODY},
-    {LEASE "LeaseRevoke", "anna", "{\"ID\":11}", NULL},
+    {LEASE "LeaseGrant", "nina", "{\"TTL\":10}", nullptr},
+    {LEASE "LeaseGrant", nullptr, "{\"TTL\":10}", NOBODY},
+    {"/pawl.v1.Session/Open", "nina", "{\"TTL\":10}", nullptr},
+    {"/pawl.v1.Session/Open", nullptr, "{\"TTL\":10}", NOBODY},
+    {LEASE "LeaseRevoke", "anna", "{\"ID\":11}", nullptr},
     {LEASE "LeaseRevoke", "anna", "{\"ID\":12}", DENIED},
     {LEASE "LeaseRevoke", "anna", "{\"ID\":13}", DENIED},
     {LEASE "LeaseRevoke", "rita", "{\"ID\":11}", DENIED},
     {LEASE "LeaseRevoke", "solo", "{\"ID\":11}", DENIED},
-    {LEASE "LeaseRevoke", NULL, "{\"ID\":11}", NOBODY},
-    {LEASE "LeaseKeepAlive", "anna", "{\"ID\":11}", NULL},
+    {LEASE "LeaseRevoke", nullptr, "{\"ID\":11}", NOBODY},
+    {LEASE "LeaseKeepAlive", "anna", "{\"ID\":11}", nullptr},
     {LEASE "LeaseKeepAlive", "anna", "{\"ID\":12}", DENIED},
-    {LEASE "LeaseKeepAlive", NULL, "{\"ID\":11}", NOBODY},
-    {LEASE "LeaseTimeToLive", "nina", "{\"ID\":12}", NULL},
-    {LEASE "LeaseTimeToLive", "anna", "{\"ID\":11,\"keys\":true}", NULL},
+    {LEASE "LeaseKeepAlive", nullptr, "{\"ID\":11}", NOBODY},
+    {LEASE "LeaseTimeToLive", "nina", "{\"ID\":12}", nullptr},
+    {LEASE "LeaseTimeToLive", "anna", "{\"ID\":11,\"keys\":true}", nullptr},
     {LEASE "LeaseTimeToLive", "anna", "{\"ID\":12,\"keys\":true}", DENIED},
     {LEASE "LeaseTimeToLive", "anna", "{\"ID\":13,\"keys\":true}", DENIED},
-    {LEASE "LeaseTimeToLive", NULL, "{\"ID\":11}", NOBODY},
-    {LEASE "LeaseLeases", "root", "{}", NULL},
+    {LEASE "LeaseTimeToLive", nullptr, "{\"ID\":11}", NOBODY},
+    {LEASE "LeaseLeases", "root", "{}", nullptr},
     {LEASE "LeaseLeases", "anna", "{}", DENIED},
 
-    {LOCK "Acquire", "anna", "{\"name\":<a/lock>,\"lease\":11}", NULL},
-    {LOCK "Acquire", "anna", "{\"name\":<a/lock>,\"lease\":11}", NULL},
+    {LOCK "Acquire", "anna", "{\"name\":<a/lock>,\"lease\":11}", nullptr},
+    {LOCK "Acquire", "anna", "{\"name\":<a/lock>,\"lease\":11}", nullptr},
     {LOCK "Acquire", "anna", "{\"name\":<b>,\"lease\":11}", DENIED},
     {LOCK "Acquire", "anna", "{\"name\":<b>,\"lease\":11}", DENIED},
     {LOCK "Acquire", "anna", "{\"name\":<b>,\"lease\":11,\"try_only\":true}",
@@ -165,26 +165,26 @@ static const struct row {
     {LOCK "Acquire", "rita", "{\"name\":<a/lock>,\"lease\":11}", DENIED},
     {LOCK "Acquire", "willy", "{\"name\":<a/lock>,\"lease\":99}", DENIED},
     {LOCK "Acquire", "rita", "{\"name\":<a/lock>,\"lease\":99}", DENIED},
-    {LOCK "Release", "anna", "{\"key\":<a/lock/b>,\"token\":1}", NULL},
+    {LOCK "Release", "anna", "{\"key\":<a/lock/b>,\"token\":1}", nullptr},
     {LOCK "Release", "anna", "{\"key\":<b/lock/b>,\"token\":1}", DENIED},
-    {LOCK "BreakLock", "anna", "{\"key\":<a/lock/b>,\"reason\":\"x\"}", NULL},
+    {LOCK "BreakLock", "anna", "{\"key\":<a/lock/b>,\"reason\":\"x\"}", nullptr},
     {LOCK "BreakLock", "rita", "{\"key\":<a/lock/b>,\"reason\":\"x\"}", DENIED},
-    {LOCK "Inspect", "rita", "{\"name\":<a/lock>}", NULL},
+    {LOCK "Inspect", "rita", "{\"name\":<a/lock>}", nullptr},
     {LOCK "Inspect", "rita", "{\"name\":<b>}", DENIED},
-    {LOCK "List", "nina", "{}", NULL},
-    {LOCK "List", NULL, "{}", NOBODY},
-    {LOCK "Check", "rita", "{\"name\":<a/lock>}", NULL},
+    {LOCK "List", "nina", "{}", nullptr},
+    {LOCK "List", nullptr, "{}", NOBODY},
+    {LOCK "Check", "rita", "{\"name\":<a/lock>}", nullptr},
     {LOCK "Check", "rita", "{\"name\":<b>}", DENIED},
-    {ETCD_LOCK "Lock", "anna", "{\"name\":<a/lock>}", NULL},
+    {ETCD_LOCK "Lock", "anna", "{\"name\":<a/lock>}", nullptr},
     {ETCD_LOCK "Lock", "anna", "{\"name\":<b>}", DENIED},
     {ETCD_LOCK "Lock", "rita", "{\"name\":<a/lock>}", DENIED},
     {ETCD_LOCK "Lock", "anna", "{\"name\":<b>,\"lease\":11}", DENIED},
-    {ETCD_LOCK "Unlock", "anna", "{\"key\":<a/1>}", NULL},
+    {ETCD_LOCK "Unlock", "anna", "{\"key\":<a/1>}", nullptr},
     {ETCD_LOCK "Unlock", "anna", "{\"key\":<b>}", DENIED},
-    {ELECTION "Campaign", "anna", "{\"name\":<a/e>,\"value\":<v>}", NULL},
+    {ELECTION "Campaign", "anna", "{\"name\":<a/e>,\"value\":<v>}", nullptr},
     {"/pawl.v1.Election/Leader", "anna", "{\"name\":<b>}", DENIED},
-    {LOCK "Subscribe", NULL, "{\"block\":1}", NOBODY},
-    {"/pawl.v1.Lease/Renew", NULL, "{\"leases\":[11]}", NOBODY},
+    {LOCK "Subscribe", nullptr, "{\"block\":1}", NOBODY},
+    {"/pawl.v1.Lease/Renew", nullptr, "{\"leases\":[11]}", NOBODY},
     {"/pawl.v1.Election/Observe", "anna", "{\"name\":<b>}", DENIED},
     {ELECTION "Campaign", "anna", "{\"name\":<b>,\"value\":<v>}", DENIED},
     {ELECTION "Proclaim", "anna", "{\"leader\":{\"key\":<b>},\"value\":<v>}",
@@ -193,9 +193,9 @@ static const struct row {
      DENIED},
     {ELECTION "Resign", "rita", "{\"leader\":{\"key\":<a/1>}}", DENIED},
     {ELECTION "Resign", "anna", "{\"leader\":{\"key\":<b>}}", DENIED},
-    {ELECTION "Leader", "rita", "{\"name\":<a>}", NULL},
+    {ELECTION "Leader", "rita", "{\"name\":<a>}", nullptr},
     {ELECTION "Leader", "rita", "{\"name\":<b>}", DENIED},
-    {ELECTION "Observe", "rita", "{\"name\":<a>}", NULL},
+    {ELECTION "Observe", "rita", "{\"name\":<a>}", nullptr},
     {ELECTION "Observe", "rita", "{\"name\":<b>}", DENIED},
 
     {"/pawl.v1.Guards/Add", "anna", "{\"prefix\":<a/>,\"lock\":<l>}", DENIED},
@@ -207,8 +207,8 @@ static const struct row {
     {"/pawl.v1.KV/Txn", "anna",
      "{\"success\":[{\"request_range\":{\"key\":<b>}}]}", DENIED},
 
-    {CLUSTER "MemberList", "nina", "{}", NULL},
-    {CLUSTER "MemberList", NULL, "{}", NOBODY},
+    {CLUSTER "MemberList", "nina", "{}", nullptr},
+    {CLUSTER "MemberList", nullptr, "{}", NOBODY},
     {CLUSTER "MemberAdd", "anna", "{\"peerURLs\":[\"http://x:1\"]}", DENIED},
     {CLUSTER "MemberRemove", "anna", "{\"ID\":1}", DENIED},
     {CLUSTER "MemberUpdate", "anna", "{\"ID\":1,\"peerURLs\":[\"http://x:1\"]}",
@@ -218,13 +218,13 @@ static const struct row {
      DENIED},
     {"/pawl.v1.Cluster/Replace", "anna", "{\"id\":1}", DENIED},
 
-    {MAINTENANCE "Status", "nina", "{}", NULL},
-    {MAINTENANCE "Status", NULL, "{}", NOBODY},
-    {"/pawl.v1.Maintenance/Stats", "nina", "{}", NULL},
-    {"/pawl.v1.Maintenance/Stats", NULL, "{}", NOBODY},
-    {"/pawl.v1.Maintenance/ClusterStats", NULL, "{}", NOBODY},
-    {MAINTENANCE "Alarm", "nina", "{}", NULL},
-    {MAINTENANCE "Alarm", NULL, "{}", NOBODY},
+    {MAINTENANCE "Status", "nina", "{}", nullptr},
+    {MAINTENANCE "Status", nullptr, "{}", NOBODY},
+    {"/pawl.v1.Maintenance/Stats", "nina", "{}", nullptr},
+    {"/pawl.v1.Maintenance/Stats", nullptr, "{}", NOBODY},
+    {"/pawl.v1.Maintenance/ClusterStats", nullptr, "{}", NOBODY},
+    {MAINTENANCE "Alarm", "nina", "{}", nullptr},
+    {MAINTENANCE "Alarm", nullptr, "{}", NOBODY},
     {MAINTENANCE "Alarm", "anna", "{\"action\":\"DEACTIVATE\"}", DENIED},
     {MAINTENANCE "Alarm", "anna", "{\"action\":\"ACTIVATE\",\"alarm\":1}",
      DENIED},
@@ -232,12 +232,12 @@ static const struct row {
     {MAINTENANCE "HashKV", "anna", "{}", DENIED},
     {MAINTENANCE "Defragment", "anna", "{}", DENIED},
     {MAINTENANCE "Snapshot", "anna", "{}", DENIED},
-    {MAINTENANCE "Snapshot", NULL, "{}", NOBODY},
+    {MAINTENANCE "Snapshot", nullptr, "{}", NOBODY},
     {MAINTENANCE "MoveLeader", "anna", "{\"targetID\":1}", DENIED},
     {MAINTENANCE "Downgrade", "anna", "{\"action\":\"CANCEL\"}", DENIED},
 
-    {AUTH "UserGet", NULL, "{\"name\":\"anna\"}", NOBODY},
-    {AUTH "RoleGet", NULL, "{\"role\":\"anna\"}", NOBODY},
+    {AUTH "UserGet", nullptr, "{\"name\":\"anna\"}", NOBODY},
+    {AUTH "RoleGet", nullptr, "{\"role\":\"anna\"}", NOBODY},
     {AUTH "UserList", "anna", "{}", DENIED},
     {AUTH "RoleList", "anna", "{}", DENIED},
     {AUTH "AuthEnable", "anna", "{}", DENIED},
@@ -260,14 +260,14 @@ static const struct row {
 /* A rejection of an etcd lock or watch has a text before it. */
 static void expect(const struct row *row, const struct call *x)
 {
-    if (row->error != NULL) {
-        ck_assert_msg(strstr(x->text, row->error) != NULL,
+    if (row->error != nullptr) {
+        ck_assert_msg(strstr(x->text, row->error) != nullptr,
                       "%s as %s with %s: \"%s\" instead of \"%s\"", row->method,
                       row->user, row->request, x->text, row->error);
     } else {
-        ck_assert_msg(strstr(x->text, DENIED) == NULL &&
-                          strstr(x->text, NOBODY) == NULL &&
-                          strstr(x->text, INVALID) == NULL &&
+        ck_assert_msg(strstr(x->text, DENIED) == nullptr &&
+                          strstr(x->text, NOBODY) == nullptr &&
+                          strstr(x->text, INVALID) == nullptr &&
                           x->code != GRPC_UNIMPLEMENTED,
                       "%s as %s with %s: \"%s\"", row->method, row->user,
                       row->request, x->text);
@@ -281,11 +281,11 @@ TEST(J4_each_form_of_a_request_is_permitted_or_denied_as_expected,
     raft_index last = raft_last_index(node_raft(one_node.node));
     struct call x;
 
-    ck_assert_msg(call_method(row->method) != NULL, "no method %s",
+    ck_assert_msg(call_method(row->method) != nullptr, "no method %s",
                   row->method);
     users_call(&x, row->method, row->user, row->request);
     expect(row, &x);
-    if (row->error != NULL) { /* the request must not even reach the log */
+    if (row->error != nullptr) { /* the request must not even reach the log */
         ck_assert_uint_eq(raft_last_index(node_raft(one_node.node)), last);
     }
 }
@@ -356,11 +356,11 @@ static bool is_write(const struct row *row)
         }
     }
     if (strcmp(row->method, MAINTENANCE "Alarm") == 0) {
-        return strstr(row->request, "ACTIVATE") != NULL;
+        return strstr(row->request, "ACTIVATE") != nullptr;
     }
     return strcmp(row->method, KV "Txn") == 0 &&
-           (strstr(row->request, "request_put") != NULL ||
-            strstr(row->request, "request_txn") != NULL);
+           (strstr(row->request, "request_put") != nullptr ||
+            strstr(row->request, "request_txn") != nullptr);
 }
 
 static bool is_write_row(int i)
@@ -377,7 +377,7 @@ TEST(J4_write_is_authorized_when_it_is_applied, .runs = ARRAY_LENGTH(rows),
     const struct row *row = &rows[_i];
     struct call x;
 
-    rpc_server_set_interceptor(one_node.server, &open, NULL);
+    rpc_server_set_interceptor(one_node.server, &open, nullptr);
     users_call(&x, row->method, row->user, row->request);
     expect(row, &x);
 }
@@ -391,14 +391,14 @@ static void check_has_row(void *context, const struct rpc_method *m,
     (void)stats;
     for (size_t i = 0; i < ARRAY_LENGTH(rows); i++) {
         has_row |=
-            rows[i].error != NULL && strcmp(rows[i].method, m->path) == 0;
+            rows[i].error != nullptr && strcmp(rows[i].method, m->path) == 0;
     }
     ck_assert_msg(has_row, "%s: no row of this test is refused", m->path);
 }
 
 TEST(every_method_has_a_test_row_that_is_denied)
 {
-    rpc_server_each_method(one_node.server, check_has_row, NULL);
+    rpc_server_each_method(one_node.server, check_has_row, nullptr);
 }
 
 TEST(everything_is_permitted_while_authentication_is_off,
@@ -408,7 +408,7 @@ TEST(everything_is_permitted_while_authentication_is_off,
 
     users_call(&x, KV "Range", "invalid", "{\"key\":<b>}");
     ck_assert_int_eq(x.code, GRPC_OK);
-    users_call(&x, KV "Put", NULL, "{\"key\":<b>}");
+    users_call(&x, KV "Put", nullptr, "{\"key\":<b>}");
     ck_assert_int_eq(x.code, GRPC_OK);
     users_call(&x, WATCH, "invalid", "{\"create_request\":{\"key\":<b>}}");
     ck_assert_str_eq(x.text, "");
@@ -418,18 +418,18 @@ TEST(certificate_names_the_user_of_a_request_without_token,
      .setup = users_setup_with_tls, .teardown = users_teardown_with_tls)
 {
     static const struct row with_certificate[] = {
-        {KV "Put", NULL, "{\"key\":<a/1>}", NULL},
-        {KV "Put", NULL, "{\"key\":<b>}", DENIED},
-        {KV "Range", NULL, "{\"key\":<a/1>}", NULL},
-        {KV "Range", NULL, "{\"key\":<b>}", DENIED},
-        {KV "Range", "root", "{\"key\":<b>}", NULL},
-        {KV "Range", "rita", "{\"key\":<a/1>}", NULL},
+        {KV "Put", nullptr, "{\"key\":<a/1>}", nullptr},
+        {KV "Put", nullptr, "{\"key\":<b>}", DENIED},
+        {KV "Range", nullptr, "{\"key\":<a/1>}", nullptr},
+        {KV "Range", nullptr, "{\"key\":<b>}", DENIED},
+        {KV "Range", "root", "{\"key\":<b>}", nullptr},
+        {KV "Range", "rita", "{\"key\":<a/1>}", nullptr},
         {KV "Put", "rita", "{\"key\":<a/1>}", DENIED},
         {KV "Range", "invalid", "{\"key\":<a/1>}", INVALID},
     };
     struct call x;
 
-    users_call(&x, KV "Range", NULL, "{\"key\":<a/1>}");
+    users_call(&x, KV "Range", nullptr, "{\"key\":<a/1>}");
     ck_assert_int_eq(x.code, status_code(ST_USER_EMPTY));
     ck_assert_ptr_nonnull(strstr(x.text, "--client-cert-auth"));
 
@@ -439,7 +439,7 @@ TEST(certificate_names_the_user_of_a_request_without_token,
 
         users_call(&x, row->method, row->user, row->request);
         expect(row, &x);
-        ck_assert(row->error != NULL || x.code == GRPC_OK);
+        ck_assert(row->error != nullptr || x.code == GRPC_OK);
     }
 }
 
@@ -476,9 +476,9 @@ static const struct {
     bool is_auth_on, is_admitted;
 } first_calls[] = {
     {CLUSTER "MemberList", "nina", true, true},
-    {CLUSTER "MemberList", NULL, true, false},
+    {CLUSTER "MemberList", nullptr, true, false},
     {CLUSTER "MemberList", "invalid", true, false},
-    {CLUSTER "MemberList", NULL, false, true},
+    {CLUSTER "MemberList", nullptr, false, true},
     {"/grpc.health.v1.Health/Check", "nina", true, false},
 };
 

@@ -51,7 +51,7 @@ TEST(canceled_write_counts_until_it_is_applied)
     send_and_cancel(PUT, "anna", "{\"key\":<a/1>}");
     one_node.disk_hangs = true;
     rpc_channel_free(one_node.channel);
-    one_node.channel = NULL;
+    one_node.channel = nullptr;
     one_node_until(stats().connections_now == 0);
     ck_assert_uint_gt(memory->used, 0);
     ck_assert_uint_gt(node_bulk_bytes(one_node.node), 0);
@@ -95,7 +95,7 @@ TEST(audit_log_has_the_outcome_of_a_canceled_write)
     one_node.service->config.audit = audit = audit_new(one_node.base, path);
     send_and_cancel(PUT, "anna", "{\"key\":<a/1>}");
     one_node_until(audit_stats(audit).written > 0);
-    one_node.service->config.audit = NULL;
+    one_node.service->config.audit = nullptr;
     audit_free(audit);
     f = fopen(path, "r");
     ck_assert_ptr_nonnull(f);
@@ -112,7 +112,7 @@ TEST(canceled_write_is_not_forwarded_again)
     one_node_receive((struct raft_message){
         .type = RAFT_APPEND_ENTRIES, .log_index = 1, .log_term = 1});
     one_node_pass_ms(50);
-    send_and_cancel(PUT, NULL, "{\"key\":<a/1>}");
+    send_and_cancel(PUT, nullptr, "{\"key\":<a/1>}");
     node_on_forward_unsent(one_node.node, one_node.forwarded, 2);
     one_node.forwarded = 0;
     one_node_pass_ms(100);
@@ -148,8 +148,8 @@ TEST(canceled_ttl_query_does_not_affect_the_next_one)
     struct call x;
 
     one_node_setup_without_leader();
-    cancel_while_it_waits(TIME_TO_LIVE, NULL, "{\"ID\":1}");
-    users_call(&x, TIME_TO_LIVE, NULL, "{\"ID\":1}");
+    cancel_while_it_waits(TIME_TO_LIVE, nullptr, "{\"ID\":1}");
+    users_call(&x, TIME_TO_LIVE, nullptr, "{\"ID\":1}");
     ck_assert_int_eq(x.code, GRPC_UNAVAILABLE);
 }
 
@@ -167,8 +167,8 @@ TEST(canceled_login_does_not_affect_the_next_one)
     snprintf(request, sizeof(request),
              "{\"name\":\"anna\",\"hashedPassword\":\"%s\"}", encoded);
     users_call(&x, "/etcdserverpb.Auth/UserChangePassword", "root", request);
-    cancel_while_it_waits(AUTHENTICATE, NULL, login);
-    users_start(&x, AUTHENTICATE, NULL, login);
+    cancel_while_it_waits(AUTHENTICATE, nullptr, login);
+    users_start(&x, AUTHENTICATE, nullptr, login);
     ck_assert_int_eq(call_wait(&x), GRPC_OK);
 }
 
@@ -185,7 +185,7 @@ TEST(reads_that_wait_for_the_work_budget_are_served_unless_canceled)
     tasks->work_budget = 1;
     one_node.in_steps = true;
     for (size_t i = 0; i < ARRAY_LENGTH(x); i++) {
-        users_start(&x[i], "/v3electionpb.Election/Leader", NULL,
+        users_start(&x[i], "/v3electionpb.Election/Leader", nullptr,
                     "{\"name\":<e>}");
     }
     one_node_until(tasks_are_ready(tasks));
@@ -202,5 +202,5 @@ TEST(reads_that_wait_for_the_work_budget_are_served_unless_canceled)
 
 int main(void)
 {
-    return suite_run(NULL, one_node_teardown);
+    return suite_run(nullptr, one_node_teardown);
 }

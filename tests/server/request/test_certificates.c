@@ -51,15 +51,15 @@ static struct call watch, keep_alive, observer, subscription, waiter, candidate;
 static void open_calls(void)
 {
     users_apply("{\"lock_acquire\":{\"name\":<a/lock>,\"lease\":12}}");
-    users_start(&watch, WATCH, NULL, "{\"create_request\":{\"key\":<a/1>}}");
-    users_start(&keep_alive, KEEP_ALIVE, NULL, "{\"ID\":11}");
-    users_start(&observer, "/v3electionpb.Election/Observe", NULL,
+    users_start(&watch, WATCH, nullptr, "{\"create_request\":{\"key\":<a/1>}}");
+    users_start(&keep_alive, KEEP_ALIVE, nullptr, "{\"ID\":11}");
+    users_start(&observer, "/v3electionpb.Election/Observe", nullptr,
                 "{\"name\":<a/lock>}");
-    users_start(&subscription, "/pawl.v1.Lock/Subscribe", NULL,
+    users_start(&subscription, "/pawl.v1.Lock/Subscribe", nullptr,
                 "{\"block\":1}");
-    users_start(&waiter, ACQUIRE, NULL, "{\"name\":<a/lock>,\"lease\":11}");
+    users_start(&waiter, ACQUIRE, nullptr, "{\"name\":<a/lock>,\"lease\":11}");
     one_node_until(count_queued() == 2);
-    users_start(&candidate, "/v3electionpb.Election/Campaign", NULL,
+    users_start(&candidate, "/v3electionpb.Election/Campaign", nullptr,
                 "{\"name\":<a/lock>}");
     one_node_until(count_queued() == 3 && watch.n_messages == 1 &&
                    keep_alive.n_messages == 1 && observer.n_messages == 1 &&
@@ -97,7 +97,7 @@ TEST(new_password_does_not_end_the_stream_of_a_new_user)
 {
     users_apply(DELETE_USER);
     users_apply(ADD_USER);
-    users_start(&watch, WATCH, NULL, WATCH_A);
+    users_start(&watch, WATCH, nullptr, WATCH_A);
     one_node_until(watch.n_messages == 1);
     ck_assert_ptr_nonnull(strstr(watch.text, DENIED));
     users_apply(SET_PASSWORD);
@@ -195,11 +195,11 @@ TEST(user_that_is_created_again_between_two_checks_inherits_no_call)
 static const struct {
     const char *change, *user, *method, *request, *error;
 } in_flight[] = {
-    {SET_PASSWORD, NULL, PUT, "{\"key\":<a/1>}", ""},
-    {SET_PASSWORD, NULL, ACQUIRE, "{\"name\":<a/lock>,\"lease\":11}", ""},
+    {SET_PASSWORD, nullptr, PUT, "{\"key\":<a/1>}", ""},
+    {SET_PASSWORD, nullptr, ACQUIRE, "{\"name\":<a/lock>,\"lease\":11}", ""},
     {SET_PASSWORD, "anna", PUT, "{\"key\":<a/1>}", OLD_REVISION},
-    {DELETE_USER, NULL, PUT, "{\"key\":<a/1>}", DENIED},
-    {REVOKE_ROLE, NULL, PUT, "{\"key\":<a/1>}", DENIED},
+    {DELETE_USER, nullptr, PUT, "{\"key\":<a/1>}", DENIED},
+    {REVOKE_ROLE, nullptr, PUT, "{\"key\":<a/1>}", DENIED},
 };
 
 /* The request is authorized before the change is applied, and follows it in the
@@ -230,7 +230,7 @@ TEST(lock_request_in_flight_does_not_wait_for_a_user_that_is_created_again)
     users_propose(&deletion, DELETE_USER);
     users_propose(&creation, ADD_USER);
     users_propose(&grant, GRANT_ROLE);
-    users_start(&waiter, ACQUIRE, NULL, "{\"name\":<a/lock>,\"lease\":11}");
+    users_start(&waiter, ACQUIRE, nullptr, "{\"name\":<a/lock>,\"lease\":11}");
     one_node_until(node_pending_proposals(one_node.node) == 4);
     one_node.disk_hangs = false;
     expect_ended_with(&waiter, DENIED);

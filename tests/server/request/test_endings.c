@@ -185,19 +185,19 @@ static const struct wait {
      "{\"key\":<a>,\"revision\":2}", block_history, faulty_vfs_is_held,
      faulty_vfs_let_go, "\"kvs\"", REVOKED_DURING_WAIT},
     {"hash of a new password", "/etcdserverpb.Auth/UserAdd",
-     "/v3/auth/user/add", "{\"name\":\"new\",\"password\":\"x\"}", NULL,
+     "/v3/auth/user/add", "{\"name\":\"new\",\"password\":\"x\"}", nullptr,
      has_hash, end_hash, "\"header\"", REVOKED_DURING_WAIT},
     {"hash for a login", "/etcdserverpb.Auth/Authenticate",
-     "/v3/auth/authenticate", "{\"name\":\"admin\",\"password\":\"x\"}", NULL,
+     "/v3/auth/authenticate", "{\"name\":\"admin\",\"password\":\"x\"}", nullptr,
      has_hash, end_hash, "\"token\"", NEEDS_NO_PERMISSION},
     {"lock", "/v3lockpb.Lock/Lock", "/v3/lock/lock",
-     "{\"name\":<lock>,\"lease\":2}", NULL, has_lock_waiter, release_lock,
+     "{\"name\":<lock>,\"lease\":2}", nullptr, has_lock_waiter, release_lock,
      "\"key\"", REVOKED_DURING_WAIT},
     {"watch", "/etcdserverpb.Watch/Watch", "/v3/watch",
-     "{\"create_request\":{\"key\":<leader/1>}}", NULL, has_watch,
+     "{\"create_request\":{\"key\":<leader/1>}}", nullptr, has_watch,
      put_leader_key, "\"events\"", REVOKED_DURING_WAIT},
     {"observer", "/v3electionpb.Election/Observe", "/v3/election/observe",
-     "{\"name\":<leader>}", NULL, has_observer, put_leader_key, "\"kv\"",
+     "{\"name\":<leader>}", nullptr, has_observer, put_leader_key, "\"kv\"",
      REVOKED_DURING_WAIT},
     {"backup", "/etcdserverpb.Maintenance/Snapshot", "/v3/maintenance/snapshot",
      "{}", block_state, has_backup, unblock_state, "\"blob\"",
@@ -229,7 +229,7 @@ static void start_call(void)
         /* Only the server knows this deadline, so the client sends no reset. */
         call_open(&client.grpc, w->method,
                   (const char *[]){"token", token, "grpc-timeout", TIMEOUT,
-                                   "padding", padding, NULL});
+                                   "padding", padding, nullptr});
         users_send(&client.grpc, w->method, w->request);
         rpc_call_half_close(client.grpc.call);
     } else {
@@ -255,12 +255,12 @@ static bool has_json(const char *text)
         (void)recv(client.fd, client.json + size,
                    sizeof(client.json) - 1 - size, MSG_DONTWAIT);
     }
-    return strstr(client.json, text) != NULL;
+    return strstr(client.json, text) != nullptr;
 }
 
 static bool has_error(const char *text)
 {
-    return client.protocol == GRPC ? strstr(client.grpc.text, text) != NULL
+    return client.protocol == GRPC ? strstr(client.grpc.text, text) != nullptr
                                    : has_json(text);
 }
 
@@ -271,11 +271,11 @@ static bool has_response(void)
     if (client.protocol != GRPC) {
         return has_json(client.wait->json_response);
     }
-    if (m != NULL &&
+    if (m != nullptr &&
         m->descriptor == &etcdserverpb__watch_response__descriptor) {
         return ((const Etcdserverpb__WatchResponse *)m)->n_events > 0;
     }
-    return m != NULL;
+    return m != nullptr;
 }
 
 /* ---- the member ---------------------------------------------------------- */
@@ -320,7 +320,7 @@ static void setup(void)
                                    .cluster_id = 1,
                                    .self = 1,
                                    .bytes_per_second = 1 << 30},
-        &(struct snapshots_parts){one_node.loop, NULL, one_node.node,
+        &(struct snapshots_parts){one_node.loop, nullptr, one_node.node,
                                   one_node.statedb, one_node.statethread});
     gateway = gateway_new(&(struct gateway_config){.serves_json = true});
     attach_to_service();
@@ -331,7 +331,7 @@ static void teardown(void)
     one_node_restart_service(); /* ends all calls */
     snapshots_stop(snapshots);
     statethread_free(one_node.statethread);
-    one_node.statethread = NULL;
+    one_node.statethread = nullptr;
     snapshots_free(snapshots);
     one_node_teardown();
     gateway_free(gateway);
@@ -407,10 +407,10 @@ static void revoke_permission(void)
 /* The node keeps running, so the event still happens after the shutdown. */
 static void shut_down(void)
 {
-    rpc_server_drain(one_node.server, NULL, NULL);
+    rpc_server_drain(one_node.server, nullptr, nullptr);
     iterate();
     rpc_server_free(one_node.server);
-    one_node.server = NULL;
+    one_node.server = nullptr;
     end_hash(); /* the shutdown waits for the thread that hashes */
     one_node_restart_service();
     attach_to_service();
@@ -446,7 +446,7 @@ static void start_waiting(int run)
 {
     client.protocol = (enum protocol)(run % N_PROTOCOLS);
     client.wait = wait_of(run);
-    if (client.wait->block != NULL) {
+    if (client.wait->block != nullptr) {
         client.wait->block();
     }
     ck_assert(!client.wait->has_waiter());
@@ -490,13 +490,13 @@ TEST(event_after_the_end_of_a_call_reaches_no_client,
     until(count_calls() == 0);
 
     for (size_t i = 0; i < ARRAY_LENGTH(others); i++) {
-        call_open(&others[i], "/etcdserverpb.Watch/Watch", NULL);
+        call_open(&others[i], "/etcdserverpb.Watch/Watch", nullptr);
     }
     until(count_calls() == ARRAY_LENGTH(others));
     wait->cause_event();
     until(!wait->has_waiter() && node_pending_proposals(one_node.node) == 0);
     /* The virtual clock advances only once all threads have done their jobs. */
-    (void)poll(NULL, 0, 1);
+    (void)poll(nullptr, 0, 1);
     one_node_settle();
 
     ck_assert(!has_response());
@@ -511,7 +511,7 @@ TEST(event_after_the_end_of_a_call_reaches_no_client,
         ck_assert_int_eq(one_node_get("lock/2").version, 0);
     }
     rpc_channel_free(one_node.channel);
-    one_node.channel = NULL;
+    one_node.channel = nullptr;
     if (client.protocol != GRPC && client.fd >= 0) {
         disconnect();
     }
@@ -549,7 +549,7 @@ static const char *request_for(const char *method)
     for (size_t i = 0; i < ARRAY_LENGTH(requests); i++) {
         const char *found = strstr(method, requests[i][0]);
 
-        if (found != NULL && strcmp(found, requests[i][0]) == 0) {
+        if (found != nullptr && strcmp(found, requests[i][0]) == 0) {
             return requests[i][1];
         }
     }
@@ -575,7 +575,7 @@ static void run_step(unsigned step, bool waits_for_threads)
         node_tick(one_node.node);
         api_tick(one_node.api);
     } else {
-        (void)poll(NULL, 0, waits_for_threads ? 1 : 0);
+        (void)poll(nullptr, 0, waits_for_threads ? 1 : 0);
         iterate();
     }
 }
@@ -604,12 +604,12 @@ static bool cancel_after(unsigned n_steps, const char *method)
             rpc_server_each_call(one_node.server, abort_call, &was_waiting);
             ck_assert(i > 0 || !has_read());
             ck_assert(!was_waiting ||
-                      node_newest_lease_query(one_node.node) == NULL);
+                      node_newest_lease_query(one_node.node) == nullptr);
         }
         run_step(i, i < n_steps);
     }
     resume_node();
-    (void)poll(NULL, 0, 1); /* all threads do their jobs */
+    (void)poll(nullptr, 0, 1); /* all threads do their jobs */
     until(x.closed && node_pending_proposals(one_node.node) == 0 &&
           !has_backup());
     ck_assert(!was_waiting || one_node_get("lock/2").version == 0);
@@ -627,7 +627,7 @@ static void cancel_after_each_step(void *context, const struct rpc_method *m,
     (void)stats;
     printf("%s\n", m->path);
     fflush(stdout);
-    while (n < STEPS && strstr(m->path, "AuthDisable") == NULL &&
+    while (n < STEPS && strstr(m->path, "AuthDisable") == nullptr &&
            cancel_after(n, m->path)) {
         n++;
     }
@@ -642,9 +642,9 @@ TEST(each_call_can_be_canceled_after_each_step_of_the_member)
     users_apply(arena_printf(
         &one_node.arena, "{\"put\":{\"key\":<cold/1>,\"value\":<%0999d>}}", 0));
     one_node.in_steps = true;
-    rpc_server_each_method(one_node.server, cancel_after_each_step, NULL);
+    rpc_server_each_method(one_node.server, cancel_after_each_step, nullptr);
     rpc_channel_free(one_node.channel);
-    one_node.channel = NULL;
+    one_node.channel = nullptr;
     until(rpc_server_memory(one_node.server)->used == 0);
 }
 
@@ -679,7 +679,7 @@ static void recheck_after_each_step(void *context, const struct rpc_method *m,
 {
     (void)context;
     (void)stats;
-    if (strstr(m->path, "AuthDisable") == NULL) {
+    if (strstr(m->path, "AuthDisable") == nullptr) {
         ck_assert_msg(!is_denied(m->path, "admin", true), "%s", m->path);
         ck_assert_msg(is_denied(m->path, "guest", true) ==
                           is_denied(m->path, "guest", false),
@@ -692,17 +692,17 @@ TEST(change_of_other_permissions_at_any_step_affects_no_call)
 {
     users_apply("{\"auth\":{\"user_add\":{\"name\":\"guest\"}}}");
     one_node.in_steps = true;
-    rpc_server_each_method(one_node.server, recheck_after_each_step, NULL);
+    rpc_server_each_method(one_node.server, recheck_after_each_step, nullptr);
 }
 
 /* These requests wait before any method has them. The first one is rejected
  * only after a read index. */
 TEST(request_can_be_canceled_while_it_waits_outside_a_method, .runs = 4)
 {
-    static const char *const paths[] = {NULL, "/health", "/readyz", "/metrics"};
+    static const char *const paths[] = {nullptr, "/health", "/readyz", "/metrics"};
 
     pause_node();
-    client.protocol = paths[_i] == NULL ? GRPC : JSON_OVER_HTTP1;
+    client.protocol = paths[_i] == nullptr ? GRPC : JSON_OVER_HTTP1;
     if (client.protocol == GRPC) {
         users_start(&client.grpc, "/etcdserverpb.KV/Range", "invalid", "{}");
     } else {
@@ -735,7 +735,7 @@ TEST(json_over_http2_is_rejected_before_it_waits, .runs = ARRAY_LENGTH(waits))
                                       slice_of_text("application/json")};
     bool is_rejected = false;
 
-    (void)rpc_call_start(one_node.channel, waits[_i].json_path, NULL, &type, 1,
+    (void)rpc_call_start(one_node.channel, waits[_i].json_path, nullptr, &type, 1,
                          TIMEOUT_MS, &events, &is_rejected);
     until(is_rejected && count_calls() == 0);
     ck_assert(!waits[_i].has_waiter());

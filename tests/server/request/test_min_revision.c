@@ -15,7 +15,7 @@ static void start_read(struct call *x, const char *revision, const char *method,
 {
     call_metadata[0] = "pawl-min-revision";
     call_metadata[1] = revision;
-    users_start(x, method, NULL, request);
+    users_start(x, method, nullptr, request);
     one_node_until(x->closed || node_has_reads(one_node.node));
 }
 
@@ -63,11 +63,11 @@ TEST(only_reads_of_keys_need_no_leader)
     one_node.api->authorizer.has_permissions = true;
     start_read(&x, "1", KV "Range", GET);
     ck_assert_int_eq(x.code, GRPC_OK);
-    users_call(&x, "/pawl.v1.Lock/Check", NULL, "{\"name\":<l>}");
+    users_call(&x, "/pawl.v1.Lock/Check", nullptr, "{\"name\":<l>}");
     ck_assert_int_eq(x.code, GRPC_UNAVAILABLE);
 }
 
 int main(void)
 {
-    return suite_run(NULL, one_node_teardown);
+    return suite_run(nullptr, one_node_teardown);
 }

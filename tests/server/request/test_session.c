@@ -37,7 +37,7 @@ static void open_session(void)
 {
     struct call x;
 
-    call_metadata[0] = NULL;
+    call_metadata[0] = nullptr;
     users_call(&x, LEASE "LeaseGrant", user, "{\"ID\":77,\"TTL\":1000}");
     ck_assert_str_eq(x.text, "");
     snprintf(session, sizeof(session), "%s", x.session);
@@ -217,7 +217,7 @@ static void check_listed(void *context, const struct rpc_method *m,
 
 TEST(table_has_every_method_that_accepts_a_sequence)
 {
-    rpc_server_each_method(one_node.service->server, check_listed, NULL);
+    rpc_server_each_method(one_node.service->server, check_listed, nullptr);
 }
 
 static bool has_key(const char *key)
@@ -353,7 +353,7 @@ TEST(write_to_a_frozen_cluster_is_not_applied)
     struct call x;
 
     users_apply("{\"alarm\":{\"action\":\"ACTIVATE\",\"alarm\":\"CORRUPT\"}}");
-    users_call(&x, KV "Put", NULL, PUT_1);
+    users_call(&x, KV "Put", nullptr, PUT_1);
     ck_assert_status(x, ST_CORRUPT);
     ck_assert_int_eq(x.outcome, RPC_OUTCOME_NOT_APPLIED);
     x = send_with("1", KV "Put", PUT_1);
@@ -488,7 +488,7 @@ TEST(session_is_unknown_after_authentication_is_turned_on_or_off)
     ck_assert_status(send_with("1", KV "Put", PUT_1), ST_SESSION_ENDED);
     open_session_of("anna");
     users_apply("{\"auth\":{\"disable\":{}}}");
-    user = NULL;
+    user = nullptr;
     ck_assert_status(send_with("1", KV "Put", PUT_1), ST_SESSION_ENDED);
 }
 
@@ -508,7 +508,7 @@ static void use_lease_as(const char *name, bool is_permitted)
 {
     struct call x;
 
-    call_metadata[0] = NULL;
+    call_metadata[0] = nullptr;
     for (size_t i = 0; i < ARRAY_LENGTH(uses_of_a_lease); i++) {
         users_call(&x, uses_of_a_lease[i][0], name, uses_of_a_lease[i][1]);
         ck_assert_msg((x.n_messages > 0) == is_permitted, "%s by %s: %s",
@@ -543,7 +543,7 @@ static void grant_lease_for_a_lock(const char *owner)
 {
     char *token = users_token(owner);
     const char *const metadata[] = {"token", token, "pawl-exact-ttl", "true",
-                                    NULL};
+                                    nullptr};
     struct call x;
 
     call_open(&x, LEASE "LeaseGrant", metadata);
@@ -603,7 +603,7 @@ TEST(audit_log_has_session_and_sequence)
     snprintf(path, sizeof(path), "%s/audit", suite_directory());
     one_node.service->config.audit = audit = audit_new(one_node.base, path);
     ck_assert_status(send_with("65", KV "Put", PUT_1), ST_OK);
-    one_node.service->config.audit = NULL;
+    one_node.service->config.audit = nullptr;
     audit_free(audit);
     f = fopen(path, "r");
     ck_assert_ptr_nonnull(f);

@@ -51,7 +51,7 @@ static struct call send_with_size(const char *method, const char *before,
     char *request = mem_printf("%s%s%s", before, middle, after);
     struct call x;
 
-    users_call(&x, method, NULL, request);
+    users_call(&x, method, nullptr, request);
     free(request);
     free(middle);
     return x;
@@ -89,5 +89,5 @@ TEST(largest_size_is_accepted_and_a_larger_one_is_not_stored,
 
 int main(void)
 {
-    return suite_run(NULL, one_node_teardown);
+    return suite_run(nullptr, one_node_teardown);
 }

@@ -115,11 +115,11 @@ static int64_t sql(const char *path, const char *text)
     sqlite3_stmt *q;
     sqlite3 *db;
     int64_t result = 0;
-    int is_kept = strstr(path, "raft.db") != NULL;
+    int is_kept = strstr(path, "raft.db") != nullptr;
 
     ck_assert_int_eq(sqlite3_open(path, &db), SQLITE_OK);
-    sqlite3_db_config(db, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, is_kept, NULL);
-    ck_assert_msg(sqlite3_prepare_v2(db, text, -1, &q, NULL) == SQLITE_OK, "%s",
+    sqlite3_db_config(db, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, is_kept, nullptr);
+    ck_assert_msg(sqlite3_prepare_v2(db, text, -1, &q, nullptr) == SQLITE_OK, "%s",
                   sqlite3_errmsg(db));
     while (sqlite3_step(q) == SQLITE_ROW) {
         result = sqlite3_column_int64(q, 0);
@@ -189,9 +189,9 @@ static void toggle_user(const char *name)
 {
     const struct auth *auth = applier_auth(model.applier);
 
-    if (auth_find_user(auth, name) != NULL) {
+    if (auth_find_user(auth, name) != nullptr) {
         state_machine_delete_user(&model, name);
-    } else if (auth_find_role(auth, name) == NULL) {
+    } else if (auth_find_role(auth, name) == nullptr) {
         state_machine_add_user(&model, name, TEXT("%0300d", 1));
     }
 }
@@ -252,7 +252,7 @@ static void write_and_remove_keys(void)
 static void write_history(size_t n_members, bool has_free_pages)
 {
     state_machine_configure(&model, n_members);
-    state_machine_add_user(&model, AUTH_ROOT, NULL);
+    state_machine_add_user(&model, AUTH_ROOT, nullptr);
     state_machine_add_user(&model, "alice", "k1");
     state_machine_enable_auth(&model);
     (void)run(GUARD_COMMAND(.prefix = text_bytes("guarded/"),
@@ -306,7 +306,7 @@ static void write_state(raft_id id, size_t applied, bool has_crashed)
 
     files_remove_unsynced(path);
     ck_assert_int_eq(
-        statedb_open(path, NULL, CLUSTER, id, &db, error, sizeof(error)),
+        statedb_open(path, nullptr, CLUSTER, id, &db, error, sizeof(error)),
         STATEDB_OK);
     ck_assert_int_eq(statedb_set_wal_pages(db, 100), STATEDB_OK);
     (void)sql(path, TEXT("INSERT INTO value_parts VALUES (%d, zeroblob(%d))",
@@ -377,7 +377,7 @@ static void write_log(raft_id id, const struct raft_entry *all,
 static void make_cluster(struct shape s)
 {
     ck_assert_int_eq(chdir(suite_directory()), 0);
-    state_machine_init(&model, NULL, NULL);
+    state_machine_init(&model, nullptr, nullptr);
     model.before_entry = record;
     n_entries = n_puts = 0;
     write_history(s.n_members, s.has_free_pages);
@@ -411,7 +411,7 @@ static void teardown(void)
 
 static bool logged(const char *text)
 {
-    return strstr(output, text) != NULL;
+    return strstr(output, text) != nullptr;
 }
 
 #define REQUIRE(claim, what)                                                   \
@@ -455,7 +455,7 @@ static void salvage_and_restore(const char *members, bool accepts_loss)
     }
     dup2(creat("output", 0600), STDOUT_FILENO);
     dup2(STDOUT_FILENO, STDERR_FILENO);
-    setvbuf(stdout, NULL, _IOLBF, 0);
+    setvbuf(stdout, nullptr, _IOLBF, 0);
     st = salvage_run(&o);
     fflush(stdout);
     if (st == SALVAGE_OK) {
@@ -508,7 +508,7 @@ static bool is_named(struct slice key)
 static size_t reported(const char *text)
 {
     REQUIRE(logged(text), text);
-    return strtoul(strstr(output, text) + strlen(text), NULL, 10);
+    return strtoul(strstr(output, text) + strlen(text), nullptr, 10);
 }
 
 /* The caller frees the result. */
@@ -535,9 +535,9 @@ static void compare_users(const struct auth *want, const struct auth *got)
         const struct auth_role *r = auth_find_role(want, name);
         const struct auth_role *s = auth_find_role(got, name);
 
-        REQUIRE((u == NULL) == (v == NULL) && (r == NULL) == (s == NULL), name);
-        REQUIRE(u == NULL || u->n_roles == v->n_roles, name);
-        REQUIRE(r == NULL || r->n_permissions == s->n_permissions, name);
+        REQUIRE((u == nullptr) == (v == nullptr) && (r == nullptr) == (s == nullptr), name);
+        REQUIRE(u == nullptr || u->n_roles == v->n_roles, name);
+        REQUIRE(r == nullptr || r->n_permissions == s->n_permissions, name);
     }
     REQUIRE(auth_is_enabled(got) == auth_is_enabled(want), "authentication");
     REQUIRE(auth_is_enabled(got) == logged("Authentication is on"), "the text");
@@ -548,8 +548,8 @@ static void compare_guards_and_leases(struct applier *want, struct applier *got)
     for (unsigned i = 0; i < 7; i++) {
         struct slice p = slice_of_text(i == 6 ? "guarded/" : TEXT("g%u/", i));
 
-        REQUIRE((guards_find_overlap(applier_guards(want), p) == NULL) ==
-                    (guards_find_overlap(applier_guards(got), p) == NULL),
+        REQUIRE((guards_find_overlap(applier_guards(want), p) == nullptr) ==
+                    (guards_find_overlap(applier_guards(got), p) == nullptr),
                 text_of(p));
     }
     for (int64_t id = SESSION; id < LEASES_MAX; id++) {
@@ -601,7 +601,7 @@ static size_t check_backup(void)
                           "whole_value = zeroblob(513)") == 0,
             "a placeholder");
     ck_assert_int_eq(
-        statedb_open("new.db", NULL, 1, 1, &db, error, sizeof(error)),
+        statedb_open("new.db", nullptr, 1, 1, &db, error, sizeof(error)),
         STATEDB_OK);
     state_machine_init(&c.got, state_machine_fetch_statedb, db);
     ck_assert_int_eq(statedb_load(db, c.got.applier), STATEDB_OK);
@@ -626,7 +626,7 @@ static bool has_field(struct json_object *item, const char *name,
         json_object_object_get(item, TEXT("%s_base64", name));
     uint8_t *encoded;
 
-    if (text != NULL) {
+    if (text != nullptr) {
         return slice_is(want, json_object_get_string(text));
     }
     encoded = arena_alloc(&model.arena, 2 * want.size + 5);
@@ -762,7 +762,7 @@ TEST(F2_row_comes_from_another_member)
 {
     make_cluster((struct shape){3, .lag = 0});
     for (size_t i = 0; i < ARRAY_LENGTH(corruptions); i++) {
-        bool is_of_checks = strstr(corruptions[i].sql, "FROM checks") != NULL;
+        bool is_of_checks = strstr(corruptions[i].sql, "FROM checks") != nullptr;
 
         undo_corruption(3);
         write_log(1, entries, n_entries - 35, n_entries, true);
@@ -873,17 +873,17 @@ TEST(F2_rows_are_found_without_their_offsets)
  * the current value. The id ends five bytes before the part. */
 TEST(F2_part_with_a_wrong_id_hides_no_other_value)
 {
-    const struct kv_change *old = NULL;
+    const struct kv_change *old = nullptr;
     struct buffer b;
     uint8_t *at;
 
     make_cluster(one);
-    for (size_t i = 0; old == NULL; i++) {
-        old = slice_is(puts_made[i].key, LONG_KEY) ? &puts_made[i] : NULL;
+    for (size_t i = 0; old == nullptr; i++) {
+        old = slice_is(puts_made[i].key, LONG_KEY) ? &puts_made[i] : nullptr;
     }
     b = load("1/state.db");
     for (at = b.data; (at = memmem(at, (size_t)(b.data + b.size - at),
-                                   old->value.data + 652, 16)) != NULL;
+                                   old->value.data + 652, 16)) != nullptr;
          at++) {
         at[-5]++;
     }
@@ -1030,7 +1030,7 @@ TEST(F2_false_cell_takes_no_more_memory_than_its_chain, .runs = 2)
     int fd;
 
     ck_assert_int_eq(chdir(suite_directory()), 0);
-    state_machine_init(&model, NULL, NULL); /* for teardown() */
+    state_machine_init(&model, nullptr, nullptr); /* for teardown() */
     overwrite("sparse", PAGE_AT(3), start, sizeof(start));
     overwrite("sparse", PAGE_AT(3) + pointer, &(uint32_t){htobe32(4)}, 4);
     overwrite("sparse", PAGE_AT(4), &(uint32_t){htobe32(_i == 0 ? 0 : 4)}, 4);
@@ -1067,7 +1067,7 @@ TEST(F2_corruption_in_the_wal_of_the_state_loses_nothing, .runs = 3)
 
 static unsigned setting(const char *name, unsigned otherwise)
 {
-    return getenv(name) != NULL ? (unsigned)strtoul(getenv(name), NULL, 0)
+    return getenv(name) != nullptr ? (unsigned)strtoul(getenv(name), nullptr, 0)
                                 : otherwise;
 }
 
@@ -1341,8 +1341,8 @@ static void copy_log_row(const char *from, raft_index index)
     sqlite3 *db;
 
     ck_assert_int_eq(sqlite3_open("1/raft.db", &db), SQLITE_OK);
-    sqlite3_db_config(db, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, NULL);
-    ck_assert_int_eq(sqlite3_exec(db, text, NULL, NULL, NULL), SQLITE_OK);
+    sqlite3_db_config(db, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, nullptr);
+    ck_assert_int_eq(sqlite3_exec(db, text, nullptr, nullptr, nullptr), SQLITE_OK);
     ck_assert_int_eq(sqlite3_changes(db), 1);
     ck_assert_int_eq(sqlite3_close(db), SQLITE_OK);
 }
@@ -1452,7 +1452,7 @@ TEST(F2_whole_log_continues_an_empty_state)
     make_cluster((struct shape){1, .has_whole_log = true});
     files_remove_unsynced("1/state.db");
     ck_assert_int_eq(
-        statedb_open("1/state.db", NULL, CLUSTER, 1, &db, error, sizeof(error)),
+        statedb_open("1/state.db", nullptr, CLUSTER, 1, &db, error, sizeof(error)),
         STATEDB_OK);
     statedb_close(db);
     assert_complete("1");
@@ -1505,11 +1505,11 @@ struct contents {
 
 static uint64_t hash_of_query(sqlite3 *db, const char *text)
 {
-    sqlite3_stmt *q = NULL;
+    sqlite3_stmt *q = nullptr;
     uint64_t hash = 0;
 
-    (void)sqlite3_prepare_v2(db, text, -1, &q, NULL); /* q shows a failure */
-    while (q != NULL && sqlite3_step(q) == SQLITE_ROW) {
+    (void)sqlite3_prepare_v2(db, text, -1, &q, nullptr); /* q shows a failure */
+    while (q != nullptr && sqlite3_step(q) == SQLITE_ROW) {
         for (int i = 0; i < sqlite3_column_count(q); i++) {
             uint64_t type = (uint64_t)sqlite3_column_type(q, i);
             const void *bytes = sqlite3_column_blob(q, i);
@@ -1518,7 +1518,7 @@ static uint64_t hash_of_query(sqlite3 *db, const char *text)
                 bytes, (size_t)sqlite3_column_bytes(q, i), hash + type);
         }
     }
-    return q != NULL && sqlite3_finalize(q) == SQLITE_OK ? hash : 1;
+    return q != nullptr && sqlite3_finalize(q) == SQLITE_OK ? hash : 1;
 }
 
 /* SQLite may change the files, so it gets a copy. */
@@ -1572,7 +1572,7 @@ static bool is_untouched(const struct kv_change *put, const struct buffer *was,
     }
     for (const uint8_t *at = was->data;
          (at = memmem(at, (size_t)(was->data + was->size - at), put->value.data,
-                      put->value.size)) != NULL;
+                      put->value.size)) != nullptr;
          at++) {
         size_t start = (size_t)(at - was->data) - n_before;
         size_t size =
@@ -1591,7 +1591,7 @@ static bool is_untouched(const struct kv_change *put, const struct buffer *was,
 static void check_intact_keys(enum salvage_status st, size_t n_members,
                               bool compares_bytes)
 {
-    const bool *is_exported = st == SALVAGE_UNVERIFIED ? check_keys() : NULL;
+    const bool *is_exported = st == SALVAGE_UNVERIFIED ? check_keys() : nullptr;
     struct applier *a = model_at(n_entries - ONLY_IN_LOG);
     struct buffer was = load("intact1/state.db"), is = load("1/state.db");
     struct kv_change now;
@@ -1605,7 +1605,7 @@ static void check_intact_keys(enum salvage_status st, size_t n_members,
             continue;
         }
         REQUIRE(!is_named(p->key), text_of(p->key));
-        REQUIRE(is_exported != NULL
+        REQUIRE(is_exported != nullptr
                     ? is_exported[p->mod_revision] || p->lease != 0
                     : (int64_t)reported("and revision ") >= p->mod_revision,
                 text_of(p->key));
@@ -1842,5 +1842,5 @@ TEST(F2_three_members_with_different_corrupt_pages_lose_nothing, .runs = 2,
 
 int main(void)
 {
-    return suite_run(NULL, teardown);
+    return suite_run(nullptr, teardown);
 }

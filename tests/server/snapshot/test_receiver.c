@@ -85,7 +85,7 @@ int open64(const char *path, int flags, ...) /* SQLite's */
     va_start(ap, flags);
     mode = (flags & O_CREAT) != 0 ? va_arg(ap, int) : 0;
     va_end(ap);
-    if (out_of_files && strstr(path, "/outgoing.db") != NULL &&
+    if (out_of_files && strstr(path, "/outgoing.db") != nullptr &&
         (flags & O_ACCMODE) == O_RDONLY) {
         n_not_opened++;
         errno = EMFILE;
@@ -99,7 +99,7 @@ int statvfs(const char *path, struct statvfs *out)
     uint64_t all = ((uint64_t)64 << 20) + disk_bytes;
 
     *out = (struct statvfs){.f_frsize = 1, .f_bavail = all - received_bytes()};
-    if (copies_meet_the_end && strstr(path, "/outgoing.db") != NULL) {
+    if (copies_meet_the_end && strstr(path, "/outgoing.db") != nullptr) {
         out->f_bavail = 1 << 20;
     }
     return 0;
@@ -149,7 +149,7 @@ static void make_copy(const struct raft_entry *bootstrap)
         state_machine_put(&m, key, value, 0);
     }
     ck_assert_int_eq(
-        statedb_open(source, NULL, CLUSTER, SENDER, &db, error, sizeof(error)),
+        statedb_open(source, nullptr, CLUSTER, SENDER, &db, error, sizeof(error)),
         STATEDB_OK);
     changes = applier_take_changes(m.applier);
     ck_assert_int_eq(statedb_write(db, &changes, 1), STATEDB_OK);
@@ -203,14 +203,14 @@ static void setup(void)
     struct raft_start log;
 
     snprintf(member_dir, sizeof(member_dir), "%s", suite_directory());
-    state_machine_init(&m, NULL, NULL);
+    state_machine_init(&m, nullptr, nullptr);
     faulty_vfs_install();
     fake_node_init(&me, RECEIVER);
     fake_node_add_loop(&me);
     fake_node_add_statedb(&me, CLUSTER, true);
-    me.clock = NULL;
+    me.clock = nullptr;
     me.peers = peers_new(me.loop, &pc);
-    log = fake_node_first_log(&me.arena, NULL, 2);
+    log = fake_node_first_log(&me.arena, nullptr, 2);
     fake_node_start(&me, &log);
     wait_until(applier_index(me.applier) >= 1, turn());
     make_copy(&log.entries[0]);
@@ -226,7 +226,7 @@ static void teardown(void)
     rpc_server_free(me.server);
     snapshots_stop(snapshots);
     statethread_free(me.statethread);
-    me.statethread = NULL;
+    me.statethread = nullptr;
     snapshots_free(snapshots);
     fake_node_release(&me);
     state_machine_release(&m);
@@ -259,7 +259,7 @@ static void on_close(struct rpc_call *c, enum grpc_code how, const char *text,
     }
     closed = true;
     code = how;
-    call = NULL;
+    call = nullptr;
 }
 
 static const struct rpc_call_events events = {on_ack, on_close};
@@ -278,10 +278,10 @@ static void send_header(void)
     hello.version = 1;
     snapshot_header_encode(&header, &h);
     first.hello = &hello;
-    first.header = header.size > 0 ? &h : NULL;
+    first.header = header.size > 0 ? &h : nullptr;
     call = rpc_call_start(channel, "/pawl.peer.v1.Peer/Snapshot",
-                          &pawl__peer__v1__snapshot_ack__descriptor, NULL, 0,
-                          10000, &events, NULL);
+                          &pawl__peer__v1__snapshot_ack__descriptor, nullptr, 0,
+                          10000, &events, nullptr);
     rpc_call_send(call, &first.base);
     while (!answered && !closed) {
         turn();
@@ -291,7 +291,7 @@ static void send_header(void)
 /* A stream is rejected until the timer has freed the previous transfer. */
 static void send_header_until_accepted(void)
 {
-    wait_until((send_header(), !closed), poll(NULL, 0, 1));
+    wait_until((send_header(), !closed), poll(nullptr, 0, 1));
 }
 
 static void send_chunk(uint64_t at, size_t size, uint64_t checksum)
@@ -314,7 +314,7 @@ static void send_good(uint64_t at)
 
 static void send_rest(void)
 {
-    for (uint64_t at = offset; at < header.size && call != NULL; at += CHUNK) {
+    for (uint64_t at = offset; at < header.size && call != nullptr; at += CHUNK) {
         send_good(at);
     }
     while (!closed) {
@@ -560,7 +560,7 @@ static void ignore(void *context)
 TEST(D6_install_continues_after_a_second_stream_or_a_lost_one, .runs = 2)
 {
     pthread_mutex_lock(&gate);
-    statethread_call(me.statethread, pass_gate, ignore, NULL);
+    statethread_call(me.statethread, pass_gate, ignore, nullptr);
     wait_for_install();
     answered = false;
     wait_until(answered, turn()); /* the sender must not time out */
@@ -578,7 +578,7 @@ TEST(D6_install_continues_after_a_second_stream_or_a_lost_one, .runs = 2)
 TEST(D6_install_cancels_a_copy_of_the_old_state)
 {
     pthread_mutex_lock(&gate);
-    statethread_call(me.statethread, pass_gate, ignore, NULL);
+    statethread_call(me.statethread, pass_gate, ignore, nullptr);
     send_header();
     for (uint64_t at = 0; at < header.size; at += CHUNK) {
         send_good(at);
@@ -591,7 +591,7 @@ TEST(D6_install_cancels_a_copy_of_the_old_state)
     pass_ticks();
     ck_assert(!me.node->restoring);
     pthread_mutex_unlock(&gate);
-    wait_until(installed && snapshots->copy == NULL, turn());
+    wait_until(installed && snapshots->copy == nullptr, turn());
     ck_assert_uint_eq(n_corruption_reports, 0);
 }
 
@@ -622,9 +622,9 @@ TEST(D4_an_install_that_fails_half_way_ends_the_process_at_once,
     char *path = mem_printf("%s/snapshot/incoming.db", member_dir);
 
     pthread_mutex_lock(&gate);
-    statethread_call(me.statethread, pass_gate, ignore, NULL);
+    statethread_call(me.statethread, pass_gate, ignore, nullptr);
     wait_for_install();
-    statethread_call(me.statethread, scrub, ignore, NULL);
+    statethread_call(me.statethread, scrub, ignore, nullptr);
     ck_assert_int_eq(unlink(path), 0);
     free(path);
     pthread_mutex_unlock(&gate);
@@ -823,7 +823,7 @@ int fsync(int fd)
 
     snprintf(path, sizeof(path), "/proc/self/fd/%d", fd);
     if (!syncs_fail || readlink(path, name, sizeof(name) - 1) < 0 ||
-        strstr(name, "/outgoing.db") == NULL || truncate(path, 5000) != 0) {
+        strstr(name, "/outgoing.db") == nullptr || truncate(path, 5000) != 0) {
         return (int)syscall(SYS_fsync, fd);
     }
     n_failed_syncs++;
@@ -854,7 +854,7 @@ TEST(F2_copy_of_a_corrupt_file_is_reported_and_not_sent)
     ck_assert(installed);
     ck_assert_int_eq(sqlite3_open(path, &db), SQLITE_OK);
     ck_assert_int_eq(sqlite3_exec(db, "DELETE FROM value_parts WHERE id = 1",
-                                  NULL, NULL, NULL),
+                                  nullptr, nullptr, nullptr),
                      SQLITE_OK);
     ck_assert_int_eq(sqlite3_changes(db), 1);
     ck_assert_int_eq(sqlite3_close(db), SQLITE_OK);
@@ -874,7 +874,7 @@ static struct copy *acquire_copy(raft_index from, enum copy_use use)
 
     snapshots_wake(snapshots);
     wait_until((c = snapshot_copy_acquire(snapshots, from, use, &failed)) !=
-                   NULL,
+                   nullptr,
                turn());
     return c;
 }

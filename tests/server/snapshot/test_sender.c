@@ -83,9 +83,9 @@ static void on_raft(struct rpc_call *c, const ProtobufCMessage *m)
 {
     Pawl__Peer__V1__Hello *h = ((const Pawl__Peer__V1__RaftBatch *)m)->hello;
 
-    if (h != NULL && others[h->to].is_unreachable) {
+    if (h != nullptr && others[h->to].is_unreachable) {
         rpc_call_finish(c, GRPC_UNAVAILABLE, "unreachable");
-    } else if (h != NULL) {
+    } else if (h != nullptr) {
         h->from = h->to;
         h->to = 1;
         rpc_call_send(c, &h->base);
@@ -96,7 +96,7 @@ static void on_chunk(struct rpc_call *c, const ProtobufCMessage *message)
 {
     const Pawl__Peer__V1__SnapshotChunk *m = (const void *)message;
 
-    if (m->header != NULL) {
+    if (m->header != nullptr) {
         ck_assert_ptr_null(stream);
         stream = c;
         n_streams++;
@@ -111,7 +111,7 @@ static void on_chunk(struct rpc_call *c, const ProtobufCMessage *message)
 
 static void on_stream_closed(struct rpc_call *c)
 {
-    stream = c == stream ? NULL : stream;
+    stream = c == stream ? nullptr : stream;
 }
 
 static void acknowledge(uint64_t offset, bool installed)
@@ -128,7 +128,7 @@ static void acknowledge(uint64_t offset, bool installed)
 static void delay(struct file_job *j)
 {
     (void)j;
-    (void)poll(NULL, 0, 120);
+    (void)poll(nullptr, 0, 120);
 }
 
 static void ignore(struct file_job *j)
@@ -158,7 +158,7 @@ static void turn(void)
     if (!is_network_stalled) {
         rpc_loop_flush(me.loop);
     }
-    (void)poll(NULL, 0, 1); /* the other threads finish their work */
+    (void)poll(nullptr, 0, 1); /* the other threads finish their work */
     event_base_loop(me.base, EVLOOP_ONCE);
 }
 
@@ -215,12 +215,12 @@ static void setup(void)
     fake_node_add_loop(&me);
     fake_node_add_statedb(&me, 77, true);
     fake_node_listen(&me);
-    rpc_server_add(me.server, methods, ARRAY_LENGTH(methods), NULL);
+    rpc_server_add(me.server, methods, ARRAY_LENGTH(methods), nullptr);
     channel = fake_node_connect(&me);
     for (size_t i = 0; i < MEMBERS; i++) {
         members[i].peer_url = arena_printf(&me.arena, "http://%s", me.address);
     }
-    me.clock = NULL;
+    me.clock = nullptr;
     me.config.log_keep_entries = 4;
     me.env.send = on_messages;
     me.env.forward = on_forward;
@@ -248,7 +248,7 @@ static void teardown(void)
     snapshots_stop(snapshots);
     rpc_server_free(me.server);
     statethread_free(me.statethread);
-    me.statethread = NULL;
+    me.statethread = nullptr;
     snapshots_free(snapshots);
     fake_node_release(&me);
 }
@@ -285,7 +285,7 @@ static void receive_from(uint64_t offset)
 TEST(D1_log_is_kept_until_the_receiver_of_a_snapshot_has_caught_up)
 {
     lead_with_a_lagging_member();
-    wait_until(stream != NULL, turn());
+    wait_until(stream != nullptr, turn());
     ck_assert(snapshots_send_requested(snapshots, LAGGING, 1));
     for (uint64_t at = 0; at < size; at += WINDOW) {
         receive_from(at);
@@ -297,7 +297,7 @@ TEST(D1_log_is_kept_until_the_receiver_of_a_snapshot_has_caught_up)
     acknowledge(size, false);
     pass_ms(500);
     acknowledge(size, true);
-    wait_until(stream == NULL, turn());
+    wait_until(stream == nullptr, turn());
     ck_assert(!node_member_needs_snapshot(me.node, LAGGING));
     ck_assert(log_continues_after(snapshot_index));
     others[LAGGING].drops_entries = false;
@@ -320,7 +320,7 @@ TEST(D8_failed_transfer_is_retried_and_resumed, .runs = N_FAILURES)
     uint64_t start_ms;
 
     lead_with_a_lagging_member();
-    wait_until(stream != NULL, turn());
+    wait_until(stream != nullptr, turn());
     start_ms = clock_ms();
     if (_i == UNREADABLE) {
         ck_assert_int_eq(truncate(snapshots->copy->path, 0), 0);
@@ -332,7 +332,7 @@ TEST(D8_failed_transfer_is_retried_and_resumed, .runs = N_FAILURES)
     }
     if (_i == LOST_STREAM) {
         rpc_call_finish(stream, GRPC_UNAVAILABLE, "stopped");
-        stream = NULL;
+        stream = nullptr;
     } else if (_i == TOO_HIGH || _i == TOO_LOW) {
         acknowledge(received, false); /* the next read begins */
         acknowledge(_i == TOO_HIGH ? received + 1 : 0, false);
@@ -347,7 +347,7 @@ TEST(D8_failed_transfer_is_retried_and_resumed, .runs = N_FAILURES)
 TEST(deposed_leader_ends_its_transfer_at_once)
 {
     lead_with_a_lagging_member();
-    wait_until(stream != NULL, turn());
+    wait_until(stream != nullptr, turn());
     (void)node_step(me.node,
                     &(struct raft_message){
                         .type = RAFT_HEARTBEAT,
@@ -365,7 +365,7 @@ TEST(D8_unreachable_member_gets_its_snapshot_when_it_returns)
     pass_ms(2 * peers_attempt_ms(1000));
     ck_assert_uint_eq(n_streams, 0);
     others[LAGGING].is_unreachable = false;
-    wait_until(stream != NULL, turn());
+    wait_until(stream != nullptr, turn());
 }
 
 /* If nobody responds, the leader tries to make a copy again. */
@@ -375,7 +375,7 @@ TEST(F7_leader_without_space_asks_each_member_that_can_send_a_snapshot)
     lead_with_a_lagging_member();
     wait_until(delegates[0] != '\0', turn());
     is_disk_full = false;
-    wait_until(stream != NULL, turn());
+    wait_until(stream != nullptr, turn());
     ck_assert_str_eq(delegates, "2255");
 }
 
@@ -427,7 +427,7 @@ static void start_backup(const char *stale)
     struct rpc_call *c = rpc_call_start(
         channel, "/backup", &etcdserverpb__snapshot_response__descriptor,
         &(struct rpc_metadata){BACKUP_STALE_METADATA, slice_of_text(stale)}, 1,
-        0, &events, NULL);
+        0, &events, nullptr);
 
     result = -1;
     rpc_call_send(c, &rq.base);

@@ -83,7 +83,7 @@ static void setup(void)
     snprintf(state_path, sizeof(state_path), "%s/state.db", directory);
     error[0] = '\0';
     die_at = calls = 0;
-    state_machine_init(&m, NULL, NULL);
+    state_machine_init(&m, nullptr, nullptr);
 }
 
 static void teardown(void)
@@ -95,7 +95,7 @@ static struct statedb *open_db(const char *path, uint64_t member)
 {
     struct statedb *db;
 
-    ck_assert_msg(statedb_open(path, NULL, CLUSTER, member, &db, error,
+    ck_assert_msg(statedb_open(path, nullptr, CLUSTER, member, &db, error,
                                sizeof(error)) == STATEDB_OK,
                   "%s", error);
     return db;
@@ -105,7 +105,7 @@ static void write_changes(struct statedb *db, struct state_machine *machine)
 {
     struct changeset *c = applier_take_changes(machine->applier);
 
-    ck_assert_int_eq(statedb_write(db, &c, c != NULL), STATEDB_OK);
+    ck_assert_int_eq(statedb_write(db, &c, c != nullptr), STATEDB_OK);
     changeset_free(c);
 }
 
@@ -131,7 +131,7 @@ static unsigned copy_all(struct statedb *db, int pages, unsigned writes)
     bool done = false;
     unsigned steps = 0;
 
-    ck_assert_msg(c != NULL, "%s", error);
+    ck_assert_msg(c != nullptr, "%s", error);
     while (!done) {
         if (writes > 0) {
             writes--;
@@ -186,7 +186,7 @@ static void run_sql(const char *path, const char *text)
     sqlite3 *db;
 
     ck_assert_int_eq(sqlite3_open(path, &db), SQLITE_OK);
-    ck_assert_msg(sqlite3_exec(db, text, NULL, NULL, NULL) == SQLITE_OK, "%s",
+    ck_assert_msg(sqlite3_exec(db, text, nullptr, nullptr, nullptr) == SQLITE_OK, "%s",
                   sqlite3_errmsg(db));
     ck_assert_int_eq(sqlite3_close(db), SQLITE_OK);
 }
@@ -259,12 +259,12 @@ TEST(F2_sender_finds_corruption_that_a_receiver_would_reject)
 
         ck_assert_int_eq(sqlite3_open(copy_path, &db), SQLITE_OK);
         ck_assert_int_eq(sqlite3_exec(db, "PRAGMA journal_mode = DELETE; BEGIN",
-                                      NULL, NULL, NULL),
+                                      nullptr, nullptr, nullptr),
                          SQLITE_OK);
-        ck_assert_int_eq(sqlite3_exec(db, corruption[i], NULL, NULL, NULL),
+        ck_assert_int_eq(sqlite3_exec(db, corruption[i], nullptr, nullptr, nullptr),
                          SQLITE_OK);
         ck_assert_int_eq(sqlite3_changes(db), 1);
-        ck_assert_int_eq(sqlite3_exec(db, "COMMIT", NULL, NULL, NULL),
+        ck_assert_int_eq(sqlite3_exec(db, "COMMIT", nullptr, nullptr, nullptr),
                          SQLITE_OK);
         sqlite3_close(db);
         ck_assert_int_eq(statedb_verify_file(copy_path, error, sizeof(error)),
@@ -272,7 +272,7 @@ TEST(F2_sender_finds_corruption_that_a_receiver_would_reject)
         remove(copy_path);
         remove(source_path);
         state_machine_release(&m);
-        state_machine_init(&m, NULL, NULL);
+        state_machine_init(&m, nullptr, nullptr);
         make_copy(&h);
         snapshot_header_release(&h);
     }
@@ -519,7 +519,7 @@ static struct statedb *old_state(struct state_machine *old)
 {
     struct statedb *db = open_db(state_path, RECEIVER);
 
-    state_machine_init(old, NULL, NULL);
+    state_machine_init(old, nullptr, nullptr);
     state_machine_configure(old, 3);
     put_some(old, 50);
     write_changes(db, old);
@@ -664,7 +664,7 @@ TEST(D4_failed_install_leaves_the_old_state_open)
     make_copy(&h);
     ck_assert_int_eq(sqlite3_open(state_path, &shell), SQLITE_OK);
     ck_assert_int_eq(
-        sqlite3_exec(shell, "BEGIN; SELECT * FROM state", NULL, NULL, NULL),
+        sqlite3_exec(shell, "BEGIN; SELECT * FROM state", nullptr, nullptr, nullptr),
         SQLITE_OK);
     state_machine_put(&old, "more", "x", 0);
     write_changes(db, &old);

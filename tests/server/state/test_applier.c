@@ -17,7 +17,7 @@ static struct state_machine m;
 
 static void setup(void)
 {
-    state_machine_init(&m, NULL, NULL);
+    state_machine_init(&m, nullptr, nullptr);
 }
 
 static void teardown(void)
@@ -35,7 +35,7 @@ TEST(outcome_identifies_the_member_and_the_request)
     ck_assert_uint_eq(m.out.request, 9);
     ck_assert_int_eq(m.out.revision, 2);
     ck_assert_ptr_null(m.out.text);
-    state_machine_entry(&m, RAFT_ENTRY_NOOP, NULL, 0);
+    state_machine_entry(&m, RAFT_ENTRY_NOOP, nullptr, 0);
     ck_assert_uint_eq(m.out.request, 0);
     ck_assert_int_eq(m.out.revision, 2);
     ck_assert_uint_eq(applier_index(m.applier), 2);
@@ -118,7 +118,7 @@ TEST(PUT3_DEL3_keys_follow_their_lease)
     ck_assert_uint_eq(keys_of(2), 1);
     state_machine_put(&m, "a", "", 0); /* detached */
     ck_assert_uint_eq(keys_of(2), 0);
-    state_machine_delete(&m, "b", NULL);
+    state_machine_delete(&m, "b", nullptr);
     ck_assert_uint_eq(keys_of(1), 0);
     ck_assert(lease_exists(state_machine_leases(&m), 1));
     state_machine_revoke(&m, 2, 0);
@@ -203,7 +203,7 @@ TEST(H2_a_rejected_command_leaves_no_trace)
     state_machine_put(&m, "", "x", 0);
     state_machine_put(&m, "a", "x", 99);
     state_machine_delete(&m, "", "z");
-    state_machine_delete(&m, "nothing", NULL);
+    state_machine_delete(&m, "nothing", nullptr);
     state_machine_grant(&m, 1, 10);
     state_machine_revoke(&m, 99, 0);
     state_machine_revoke(&m, 1, 77);
@@ -232,7 +232,7 @@ static void random_command(struct state_machine *machine, struct rng *g)
     int64_t lease = (int64_t)rng_below(g, 6) - 2;
     char *key = mem_printf("k%llu", (unsigned long long)rng_below(g, 9));
 
-    machine->fence_key = rng_below(g, 5) == 0 ? "lock/1" : NULL;
+    machine->fence_key = rng_below(g, 5) == 0 ? "lock/1" : nullptr;
     machine->fence_token = (int64_t)rng_below(g, 30);
     machine->term += rng_below(g, 50) == 0;
     switch (rng_below(g, 9)) {
@@ -243,7 +243,7 @@ static void random_command(struct state_machine *machine, struct rng *g)
         state_machine_revoke(machine, lease, rng_below(g, 2) * machine->term);
         break;
     case 2:
-        state_machine_delete(machine, key, rng_below(g, 2) ? "k5" : NULL);
+        state_machine_delete(machine, key, rng_below(g, 2) ? "k5" : nullptr);
         break;
     case 3:
         state_machine_acquire(machine, "lock", lease, (int64_t)rng_below(g, 3),
@@ -269,7 +269,7 @@ TEST(H1_H3_the_same_entries_give_the_same_digest)
     struct rng g;
 
     rng_init(&g, 8);
-    state_machine_init(&other, NULL, NULL);
+    state_machine_init(&other, nullptr, nullptr);
     state_machine_configure(&m, 3);
     state_machine_configure(&other, 3);
     for (int i = 0; i < 5000; i++) {
@@ -297,7 +297,7 @@ TEST(another_order_gives_another_digest)
 {
     struct state_machine other;
 
-    state_machine_init(&other, NULL, NULL);
+    state_machine_init(&other, nullptr, nullptr);
     state_machine_put(&m, "a", "1", 0);
     state_machine_put(&m, "b", "1", 0);
     state_machine_put(&other, "b", "1", 0);
@@ -334,8 +334,8 @@ TEST(H4_malformed_command_changes_nothing)
                                      0xff, 0xff, 0xff, 0xff, 0xff};
     struct state_machine other;
 
-    state_machine_init(&other, NULL, NULL);
-    rejected(&other, NULL, 0);
+    state_machine_init(&other, nullptr, nullptr);
+    rejected(&other, nullptr, 0);
     rejected(&other, unknown, sizeof(unknown));
     rejected(&other, broken, sizeof(broken));
     rejected(&other, varint, sizeof(varint));
@@ -365,7 +365,7 @@ TEST(H4_corrupted_commands_have_the_same_result_on_all_members)
 
     ck_assert_uint_le(size, sizeof(good));
     rng_init(&g, 9);
-    state_machine_init(&other, NULL, NULL);
+    state_machine_init(&other, nullptr, nullptr);
     for (int i = 0; i < 20000; i++) {
         size_t cut = rng_below(&g, size + 1);
 
@@ -387,7 +387,7 @@ TEST(H4_a_malformed_configuration_changes_nothing)
 {
     state_machine_configure(&m, 3);
     state_machine_entry(&m, RAFT_ENTRY_CONFIG, "nonsense", 8);
-    state_machine_entry(&m, RAFT_ENTRY_CONFIG, NULL, 0);
+    state_machine_entry(&m, RAFT_ENTRY_CONFIG, nullptr, 0);
     ck_assert_int_eq(state_machine_revision(&m), 1);
     {
         size_t n;
@@ -440,7 +440,7 @@ TEST(C7_raft_configuration_decides_which_members_vote)
     size_t size, n;
 
     c.extra =
-        members_encode(&said, 1, NULL, &c.extra_size); /* not 1, and a voter */
+        members_encode(&said, 1, nullptr, &c.extra_size); /* not 1, and a voter */
     data = raft_configuration_encode(&c, &size);
     state_machine_entry(&m, RAFT_ENTRY_CONFIG, data, size);
     list = applier_members(m.applier, &n);
@@ -497,7 +497,7 @@ TEST(an_entry_without_changes_still_moves_the_applied_index)
 {
     struct changeset *c;
 
-    state_machine_entry(&m, RAFT_ENTRY_NOOP, NULL, 0);
+    state_machine_entry(&m, RAFT_ENTRY_NOOP, nullptr, 0);
     c = applier_take_changes(m.applier);
     ck_assert_ptr_nonnull(c);
     ck_assert_uint_eq(changeset_index(c), 1);
@@ -542,7 +542,7 @@ TEST(lookahead_stops_before_a_command_that_orphans_the_leases)
     struct state_machine own;
     struct raft_entry e = {.type = RAFT_ENTRY_COMMAND, .data = data};
 
-    state_machine_init(&own, NULL, NULL);
+    state_machine_init(&own, nullptr, nullptr);
     state_machine_grant(&own, 7, 60);
     e.index = applier_index(own.applier) + 1;
     e.size = pawl__command__v1__command__pack(SKIP_COMMAND(), data);

@@ -14,7 +14,7 @@ static struct state_machine m;
 /* The lock "l" is held with (l/1, 2), and "m" with (m/1, 3). */
 static void setup(void)
 {
-    state_machine_init(&m, NULL, NULL);
+    state_machine_init(&m, nullptr, nullptr);
     state_machine_acquire(&m, "l", 1, 10, false);
     state_machine_acquire(&m, "m", 1, 10, false);
     ck_assert_int_eq(state_machine_guard(&m, "d/", "l"), ST_OK);
@@ -53,11 +53,11 @@ TEST(I8_only_a_holder_of_its_lock_writes_below_a_prefix)
     ck_assert_int_eq(state_machine_put(&m, "f/x", "", 0), ST_GUARDED);
     state_machine_revoke(&m, 1, 0);
     ck_assert_int_eq(state_machine_put(&m, "d/x", "", 0), ST_FENCED);
-    m.fence_key = NULL;
+    m.fence_key = nullptr;
     ck_assert_int_eq(state_machine_put(&m, "d/", "", 0), ST_GUARDED);
     ck_assert_str_eq(m.out.text,
                      REJECTED "prefix \"d/\", lock \"l\", the lock is free");
-    ck_assert_int_eq(state_machine_guard(&m, "d/", NULL), ST_OK);
+    ck_assert_int_eq(state_machine_guard(&m, "d/", nullptr), ST_OK);
     ck_assert_int_eq(state_machine_put(&m, "d/", "", 0), ST_OK);
 }
 
@@ -67,8 +67,8 @@ TEST(I8_delete_that_only_overlaps_a_prefix_is_rejected)
         const char *key, *end;
         enum status without_token, with_l;
     } rows[] = {
-        {"d", NULL, ST_OK, ST_OK},
-        {"d0", NULL, ST_OK, ST_OK},
+        {"d", nullptr, ST_OK, ST_OK},
+        {"d0", nullptr, ST_OK, ST_OK},
         {"c", "d/", ST_OK, ST_OK}, /* the end is not a part of the range */
         {"d0", "f/", ST_OK, ST_OK},
         {"d/z", "d/a", ST_OK, ST_OK}, /* empty */
@@ -83,7 +83,7 @@ TEST(I8_delete_that_only_overlaps_a_prefix_is_rejected)
         ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
 
     for (size_t i = 0; i < ARRAY_LENGTH(rows); i++) {
-        m.fence_key = NULL;
+        m.fence_key = nullptr;
         ck_assert_int_eq(state_machine_delete(&m, rows[i].key, rows[i].end),
                          rows[i].without_token);
         use_token_of_l();
@@ -101,12 +101,12 @@ TEST(I8_delete_that_only_overlaps_a_prefix_is_rejected)
 
 TEST(removal_of_a_guard_keeps_the_others)
 {
-    state_machine_guard(&m, "d/", NULL);
+    state_machine_guard(&m, "d/", nullptr);
     ck_assert_uint_eq(applier_guards(m.applier)->n, 2);
     use_token_of_l();
     ck_assert_int_eq(state_machine_delete(&m, "a", "g"), ST_GUARDED);
     for (int i = 0; i < 2; i++) {
-        state_machine_guard(&m, "f/", NULL);
+        state_machine_guard(&m, "f/", nullptr);
         ck_assert(m.out.guard_changed == (i == 0));
     }
 }
@@ -124,7 +124,7 @@ TEST(end_of_a_lease_deletes_guarded_keys)
     state_machine_grant(&m, 2, 10);
     use_token_of_l();
     ck_assert_int_eq(state_machine_put(&m, "d/x", "", 2), ST_OK);
-    m.fence_key = NULL;
+    m.fence_key = nullptr;
     ck_assert_int_eq(state_machine_put(&m, "a", "", 2), ST_OK);
     ck_assert_int_eq(state_machine_revoke(&m, 2, m.term), ST_OK);
     ck_assert_int_eq(state_machine_get(&m, "d/x").version, 0);
@@ -143,7 +143,7 @@ TEST(guard_must_overlap_neither_another_one_nor_its_queue)
         {"", "l", ST_INVALID_GUARD_PREFIX},
         {"j", "job", ST_GUARD_COVERS_LOCK},
         {"job/a", "job", ST_GUARD_COVERS_LOCK},
-        {"d/x", NULL, ST_OK}, /* there is none to remove */
+        {"d/x", nullptr, ST_OK}, /* there is none to remove */
     };
     uint64_t digest = applier_digest(m.applier);
 

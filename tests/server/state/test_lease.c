@@ -142,8 +142,8 @@ TEST(LEA13_each_lease_lists_its_own_keys_in_byte_order)
     lease_attach(ls, 0, slice_of_text("z"));
     check_keys(1, 4, one);
     check_keys(2, 1, other);
-    check_keys(-1, 0, NULL);
-    check_keys(99, 0, NULL);
+    check_keys(-1, 0, nullptr);
+    check_keys(99, 0, nullptr);
     lease_detach(ls, 1, slice_of_text("c"));
     lease_detach(ls, 1, slice_of_text("c"));
     lease_detach(ls, 1, slice_of_text("nothing"));

@@ -15,7 +15,7 @@ static struct state_machine m;
 
 static void setup(void)
 {
-    state_machine_init(&m, NULL, NULL);
+    state_machine_init(&m, nullptr, nullptr);
 }
 
 static void teardown(void)
@@ -236,7 +236,7 @@ TEST(I10_acquire_is_rejected_if_its_key_has_another_lease_or_no_lease)
         ck_assert(slice_is(state_machine_get(&m, "job/1").value, "data"));
         ck_assert(!inspect("job").held);
     }
-    state_machine_delete(&m, "job/1", NULL);
+    state_machine_delete(&m, "job/1", nullptr);
     ck_assert(acquire("job", 1));
 }
 
@@ -274,7 +274,7 @@ TEST(keys_below_the_name_that_are_not_lock_keys_do_not_hold_the_lock)
             ck_assert_int_eq(state_machine_get(&m, rows[i].key).create_revision,
                              token);
         }
-        state_machine_delete(&m, rows[i].key, NULL);
+        state_machine_delete(&m, rows[i].key, nullptr);
     }
 }
 
@@ -324,7 +324,7 @@ TEST(I9_a_put_cannot_make_a_lock_key_of_an_older_key)
                          ST_LOCK_LEASE_IMMUTABLE);
         ck_assert(is_holder("job/2", 3));
     }
-    state_machine_delete(&m, "job/1", NULL);
+    state_machine_delete(&m, "job/1", nullptr);
     ck_assert_int_eq(state_machine_put(&m, "job/1", "", 1), ST_OK);
     ck_assert(is_holder("job/2", 3));
     ck_assert_uint_eq(inspect("job").queued, 2);
@@ -420,7 +420,7 @@ TEST(keys_put_by_etcd_clients_are_in_the_same_queue)
     state_machine_grant(&m, 2, 10);
     state_machine_put(&m, "job/1", "", 1); /* as etcd's mutex does it */
     ck_assert(!acquire("job", 2));
-    state_machine_delete(&m, "job/1", NULL); /* LCK9 */
+    state_machine_delete(&m, "job/1", nullptr); /* LCK9 */
     ck_assert(is_holder("job/2", 3));
 }
 
@@ -694,13 +694,13 @@ TEST(only_an_exact_first_line_is_a_mode)
         {"pawl-lock: exclusive\na\nb", LOCK_EXCLUSIVE, "a\nb"},
         {"pawl-lock: shared", LOCK_SHARED, ""},
         {"pawl-lock: permits=1000000\nann", 1000000, "ann"},
-        {"host1:5432", LOCK_EXCLUSIVE, NULL},
-        {"pawl-lock: shared!", LOCK_EXCLUSIVE, NULL},
-        {"pawl-lock: permits=", LOCK_EXCLUSIVE, NULL},
-        {"pawl-lock: permits=02", LOCK_EXCLUSIVE, NULL},
-        {"pawl-lock: permits=2x", LOCK_EXCLUSIVE, NULL},
+        {"host1:5432", LOCK_EXCLUSIVE, nullptr},
+        {"pawl-lock: shared!", LOCK_EXCLUSIVE, nullptr},
+        {"pawl-lock: permits=", LOCK_EXCLUSIVE, nullptr},
+        {"pawl-lock: permits=02", LOCK_EXCLUSIVE, nullptr},
+        {"pawl-lock: permits=2x", LOCK_EXCLUSIVE, nullptr},
         {"pawl-lock: permits=90", 90, ""},
-        {"pawl-lock: permits=4294967295", LOCK_EXCLUSIVE, NULL},
+        {"pawl-lock: permits=4294967295", LOCK_EXCLUSIVE, nullptr},
     };
     const struct slice cut = {(const uint8_t *)"pawl-lock: permits=23", 20};
 
@@ -708,7 +708,7 @@ TEST(only_an_exact_first_line_is_a_mode)
         struct lock_value v = lock_parse_value(slice_of_text(rows[i].value));
 
         ck_assert_uint_eq(v.mode, rows[i].mode);
-        ck_assert(v.is_campaign == (rows[i].owner == NULL));
+        ck_assert(v.is_campaign == (rows[i].owner == nullptr));
         ck_assert(
             slice_is(v.owner, v.is_campaign ? rows[i].value : rows[i].owner));
     }
@@ -933,7 +933,7 @@ TEST(I9_orphaned_leases_and_their_tokens_are_rejected)
         m.fence_key = key;
         m.fence_token = i + 1;
         ck_assert_int_eq(state_machine_put(&m, "data", "", 0), ST_FENCED);
-        m.fence_key = NULL;
+        m.fence_key = nullptr;
         ck_assert(release(key, i + 1));
     }
     ck_assert(acquire("job", 4));
@@ -947,7 +947,7 @@ TEST(I8_a_write_under_an_old_token_is_rejected)
     m.fence_key = "job/1";
     m.fence_token = 2;
     ck_assert_int_eq(state_machine_put(&m, "data", "first", 0), ST_OK);
-    m.fence_key = NULL;
+    m.fence_key = nullptr;
     acquire("job", 2);
     state_machine_revoke(&m, 1, 0); /* its holder slept past the end */
     m.fence_key = "job/1";
@@ -955,7 +955,7 @@ TEST(I8_a_write_under_an_old_token_is_rejected)
     ck_assert_str_eq(m.out.text,
                      "pawl: stale or invalid fencing token: write rejected: "
                      "lock \"job\", token 2, the holder's token is 4");
-    ck_assert_int_eq(state_machine_delete(&m, "data", NULL), ST_FENCED);
+    ck_assert_int_eq(state_machine_delete(&m, "data", nullptr), ST_FENCED);
     ck_assert_int_eq(state_machine_grant(&m, 9, 10), ST_FENCED);
     ck_assert(slice_is(state_machine_get(&m, "data").value, "first"));
     ck_assert(!lease_exists(state_machine_leases(&m), 9));
@@ -968,7 +968,7 @@ TEST(I8_I9_an_old_token_of_the_same_key_is_rejected)
 {
     state_machine_grant(&m, 1, 10);
     acquire("job", 1);
-    state_machine_delete(&m, "job/1", NULL);
+    state_machine_delete(&m, "job/1", nullptr);
     acquire("job", 1); /* the same lease, the same key, another grant */
     ck_assert(!is_holder("job/1", 2));
     ck_assert(is_holder("job/1", 4));

@@ -347,8 +347,8 @@ static void change_model(struct modeled *model, const member_change *c)
 
 static bool matches_model(const struct member *m, const struct modeled *model)
 {
-    if (m == NULL || model->role == ABSENT) {
-        return m == NULL && model->role == ABSENT;
+    if (m == nullptr || model->role == ABSENT) {
+        return m == nullptr && model->role == ABSENT;
     }
     /* A change must not overwrite what the member publishes meanwhile. */
     return m->name[0] == '\0' && m->n_client_urls == 0 &&
@@ -601,7 +601,7 @@ TEST(F06_key_that_was_published_first_counts)
     struct state_machine m;
     const struct members *ms;
 
-    state_machine_init(&m, NULL, NULL);
+    state_machine_init(&m, nullptr, nullptr);
     state_machine_configure(&m, 3);
     ms = applier_member_set(m.applier);
     ck_assert_int_eq(publish(&m, 2, 11), ST_OK);
@@ -633,7 +633,7 @@ TEST(A15_removal_is_recorded_and_its_outcome_names_the_request)
     struct state_machine m;
     member_change c = change_of(KIND(REMOVE), 2);
 
-    state_machine_init(&m, NULL, NULL);
+    state_machine_init(&m, nullptr, nullptr);
     state_machine_configure(&m, 3);
     ck_assert_int_eq(publish(&m, 3, 33), ST_OK);
     apply_change(&m, &c);
@@ -660,9 +660,9 @@ TEST(C07_state_db_stores_the_attributes_of_members)
     char error[256], *file;
 
     file = mem_printf("%s/state.db", suite_directory());
-    ck_assert_int_eq(statedb_open(file, NULL, 1, 2, &db, error, sizeof(error)),
+    ck_assert_int_eq(statedb_open(file, nullptr, 1, 2, &db, error, sizeof(error)),
                      STATEDB_OK);
-    state_machine_init(&m, NULL, NULL);
+    state_machine_init(&m, nullptr, nullptr);
     state_machine_configure(&m, 3);
     c.new_id = 9;
     c.peer_urls = &urls[9];

@@ -25,7 +25,7 @@ static bool release_has(char *pattern)
     bool found = false;
 
     ck_assert_ptr_nonnull(file);
-    while (!found && fgets(line, sizeof line, file) != NULL) {
+    while (!found && fgets(line, sizeof line, file) != nullptr) {
         found = fnmatch(pattern, line, 0) == 0;
     }
     fclose(file);
@@ -73,7 +73,7 @@ static void check_fields(ProtobufCMessage *m, int depth)
 
     for (unsigned i = 0; i < d->n_fields; i++) {
         const ProtobufCFieldDescriptor *f = &d->fields[i];
-        ProtobufCMessage *child = NULL;
+        ProtobufCMessage *child = nullptr;
         union value element = {};
 
         if (f->type == PROTOBUF_C_TYPE_MESSAGE) {
@@ -92,7 +92,7 @@ static void check_fields(ProtobufCMessage *m, int depth)
                 !release_has(mem_printf("feature level: %u\n", level)),
                 "%s.%s is not in %s, but its command has level %u",
                 d->short_name, f->name, surface_path, level);
-        } else if (child != NULL && depth < DEPTH_MAX) {
+        } else if (child != nullptr && depth < DEPTH_MAX) {
             check_fields(child, depth + 1);
         }
         protobuf_c_message_init(d, m);
@@ -104,10 +104,10 @@ TEST(J9_command_with_a_new_field_has_a_new_level)
 {
     const char *top = getenv("PAWL_TOP");
     char *pattern =
-        mem_printf("%s/tests/releases/*/surface.txt", top != NULL ? top : ".");
+        mem_printf("%s/tests/releases/*/surface.txt", top != nullptr ? top : ".");
     glob_t found;
 
-    ck_assert_msg(glob(pattern, 0, NULL, &found) == 0,
+    ck_assert_msg(glob(pattern, 0, nullptr, &found) == 0,
                   "run from the top of the tree, or set PAWL_TOP");
     for (size_t i = 0; i < found.gl_pathc; i++) {
         surface_path = found.gl_pathv[i];
@@ -120,5 +120,5 @@ TEST(J9_command_with_a_new_field_has_a_new_level)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -22,9 +22,9 @@ static void setup(void)
     char path[300], error[300];
 
     snprintf(path, sizeof(path), "%s/state.db", suite_directory());
-    ck_assert_int_eq(statedb_open(path, NULL, 1, 1, &db, error, sizeof(error)),
+    ck_assert_int_eq(statedb_open(path, nullptr, 1, 1, &db, error, sizeof(error)),
                      STATEDB_OK);
-    state_machine_init(&m, NULL, NULL);
+    state_machine_init(&m, nullptr, nullptr);
     now = (struct revmeta_record){.time_s = 1000000, .user = slice_of_text("")};
 }
 
@@ -107,7 +107,7 @@ static void check_all(void)
     const struct kv *kv = state_machine_kv(&m);
 
     ck_assert_int_eq(applier_uptime_s(m.applier), now.uptime_s);
-    (void)kv_each(kv, check_key, NULL);
+    (void)kv_each(kv, check_key, nullptr);
     for (int64_t r = kv_revision(kv); r > 1 && r >= kv_compacted(kv); r--) {
         check_revision(r);
     }
@@ -117,10 +117,10 @@ static void restart(void)
 {
     struct changeset *c = applier_take_changes(m.applier);
 
-    ck_assert_int_eq(statedb_write(db, &c, c != NULL), STATEDB_OK);
+    ck_assert_int_eq(statedb_write(db, &c, c != nullptr), STATEDB_OK);
     changeset_free(c);
     state_machine_release(&m);
-    state_machine_init(&m, NULL, NULL);
+    state_machine_init(&m, nullptr, nullptr);
     ck_assert_int_eq(statedb_load(db, m.applier), STATEDB_OK);
 }
 

@@ -41,10 +41,10 @@ static size_t grant_all(const char *user, const char *peer)
 
 TEST(J5_address_with_many_leases_leaves_some_for_others)
 {
-    ck_assert_uint_eq(grant_all(NULL, GREEDY), LIMIT / 2);
-    ck_assert_uint_eq(grant_all(NULL, "10.0.0.7:2000"), 0);
-    ck_assert_uint_eq(grant_all(NULL, "10.0.0.8:1000"), LIMIT / 4);
-    ck_assert_uint_ge(grant_all(NULL, "[2001:db8::1]:1000"), LIMIT / 8);
+    ck_assert_uint_eq(grant_all(nullptr, GREEDY), LIMIT / 2);
+    ck_assert_uint_eq(grant_all(nullptr, "10.0.0.7:2000"), 0);
+    ck_assert_uint_eq(grant_all(nullptr, "10.0.0.8:1000"), LIMIT / 4);
+    ck_assert_uint_ge(grant_all(nullptr, "[2001:db8::1]:1000"), LIMIT / 8);
 }
 
 TEST(user_gets_one_share_for_all_its_addresses)
@@ -62,11 +62,11 @@ TEST(user_gets_one_share_for_all_its_addresses)
 
 TEST(ended_leases_do_not_count)
 {
-    (void)grant_all(NULL, GREEDY);
+    (void)grant_all(nullptr, GREEDY);
     for (int64_t id = 1; id <= 20; id++) {
         ck_assert_int_eq(lease_revoke(leases, id), ST_OK);
     }
-    ck_assert_uint_eq(grant_all(NULL, GREEDY), 20);
+    ck_assert_uint_eq(grant_all(nullptr, GREEDY), 20);
 }
 
 TEST(leases_of_other_members_leave_less_for_all)
@@ -74,19 +74,19 @@ TEST(leases_of_other_members_leave_less_for_all)
     while (next_id <= LIMIT / 2) {
         ck_assert_int_eq(lease_grant(leases, next_id++, 60, 1), ST_OK);
     }
-    ck_assert_uint_eq(grant_all(NULL, GREEDY), LIMIT / 4);
+    ck_assert_uint_eq(grant_all(nullptr, GREEDY), LIMIT / 4);
 }
 
 TEST(claim_counts_until_it_is_freed_or_canceled)
 {
-    struct lease_claim *claim = leases_claim(leases, 10, NULL, GREEDY);
+    struct lease_claim *claim = leases_claim(leases, 10, nullptr, GREEDY);
 
-    ck_assert_uint_eq(grant_all(NULL, GREEDY), LIMIT / 2 - 10);
+    ck_assert_uint_eq(grant_all(nullptr, GREEDY), LIMIT / 2 - 10);
     lease_claim_free(claim);
-    ck_assert_uint_eq(leases_available(leases, LIMIT, NULL, GREEDY), 10);
-    claim = leases_claim(leases, 10, NULL, GREEDY);
+    ck_assert_uint_eq(leases_available(leases, LIMIT, nullptr, GREEDY), 10);
+    claim = leases_claim(leases, 10, nullptr, GREEDY);
     leases_cancel_claims(leases);
-    ck_assert_uint_eq(leases_available(leases, LIMIT, NULL, GREEDY), 10);
+    ck_assert_uint_eq(leases_available(leases, LIMIT, nullptr, GREEDY), 10);
     lease_claim_assign(claim, 1, 0);
     lease_claim_free(claim);
 }
@@ -96,8 +96,8 @@ TEST(lease_keeps_its_client_when_another_one_uses_it)
     const char *other = "10.0.0.8:1000";
     struct lease_claim *claim;
 
-    (void)grant_all(NULL, GREEDY);
-    claim = leases_claim(leases, 2, NULL, other);
+    (void)grant_all(nullptr, GREEDY);
+    claim = leases_claim(leases, 2, nullptr, other);
     /* A slot counts once, and only if it exists. */
     for (int i = 0; i < 2; i++) {
         lease_claim_assign(claim, 1, 5);
@@ -108,10 +108,10 @@ TEST(lease_keeps_its_client_when_another_one_uses_it)
     lease_claim_assign(claim, 1, 0);
     lease_claim_assign(claim, 1, 5);
     lease_claim_free(claim);
-    ck_assert_uint_eq(leases_used_by(leases, NULL, GREEDY), LIMIT / 2);
-    ck_assert_uint_eq(leases_used_by(leases, NULL, other), 1);
+    ck_assert_uint_eq(leases_used_by(leases, nullptr, GREEDY), LIMIT / 2);
+    ck_assert_uint_eq(leases_used_by(leases, nullptr, other), 1);
     ck_assert_int_eq(lease_revoke(leases, 1), ST_OK);
-    ck_assert_uint_eq(leases_used_by(leases, NULL, other), 0);
+    ck_assert_uint_eq(leases_used_by(leases, nullptr, other), 0);
 }
 
 int main(void)

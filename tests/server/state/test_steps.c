@@ -22,8 +22,8 @@ static unsigned n_steps;
 
 static void setup(void)
 {
-    state_machine_init(&slow, NULL, NULL);
-    state_machine_init(&quick, NULL, NULL);
+    state_machine_init(&slow, nullptr, nullptr);
+    state_machine_init(&quick, nullptr, nullptr);
     slow.work_max = 1;
     rng_init(&reads, 1);
     n_steps = 0;
@@ -107,7 +107,7 @@ static void compare_read_only_txn(void)
     ck_assert_int_eq(txn_execute(&t, &rq, &result), ST_OK);
     ck_assert_ptr_nonnull(result.deferred);
     ck_assert_int_eq(
-        scan_within(t.kv, &result.deferred->read, NULL, NULL, t.arena, &rs),
+        scan_within(t.kv, &result.deferred->read, nullptr, nullptr, t.arena, &rs),
         ST_OK);
     ck_assert_uint_eq(rs.n_kvs, kv_count(state_machine_kv(&quick)));
 }
@@ -166,14 +166,14 @@ static void random_command(struct state_machine *m, struct rng *g)
     const char *end = key_text(rng_below(g, KEYS));
     int64_t lease = (int64_t)rng_below(g, 4);
 
-    m->fence_key = NULL;
+    m->fence_key = nullptr;
     switch (rng_below(g, 12)) {
     case 0:
     case 1:
         state_machine_delete(m, key, rng_below(g, 3) ? end : "r");
         break;
     case 2:
-        state_machine_delete(m, key, NULL);
+        state_machine_delete(m, key, nullptr);
         break;
     case 3:
         state_machine_grant(m, lease, 5);
@@ -285,7 +285,7 @@ TEST(DEL4_large_delete_returns_its_pairs)
     ck_assert_ptr_nonnull(read.rq);
     read.encoding = KV_AS_RANGE; /* encoded as a RangeResponse */
     state_machine_put(&slow, "q/09", "later", 0);
-    ck_assert_int_eq(scan_within(state_machine_kv(&slow), &read, NULL, NULL,
+    ck_assert_int_eq(scan_within(state_machine_kv(&slow), &read, nullptr, nullptr,
                                  &slow.arena, &rs),
                      ST_OK);
     ck_assert_uint_eq(rs.n_kvs, MANY);

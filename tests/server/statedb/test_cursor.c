@@ -76,7 +76,7 @@ void worker_free(struct worker *w)
 {
     struct job *j = STAILQ_FIRST(&w->jobs);
 
-    if (j != NULL) {
+    if (j != nullptr) {
         w->config.run(w->config.context, &w->jobs);
         j->done(j);
     }
@@ -119,7 +119,7 @@ static void setup(void)
     snprintf(path, sizeof(path), "%s/state.db", suite_directory());
     snprintf(copy_path, sizeof(copy_path), "%s.copy", path);
     faulty_vfs_install();
-    state_machine_init(&m, NULL, NULL);
+    state_machine_init(&m, nullptr, nullptr);
     ck_assert_int_eq(statedb_open(path, FAULTY_VFS, CLUSTER, MEMBER, &db, error,
                                   sizeof(error)),
                      STATEDB_OK);
@@ -127,7 +127,7 @@ static void setup(void)
     cursors = (struct cursors){
         .tasks = &tasks,
         .applier = m.applier,
-        .history = kvhistory_new(NULL, db, STATEDB_FOR_READS, 1, &tasks)};
+        .history = kvhistory_new(nullptr, db, STATEDB_FOR_READS, 1, &tasks)};
 }
 
 static void teardown(void)
@@ -215,12 +215,12 @@ static void on_step(void *context, enum status st, bool is_done)
     c->place = ++n_answers;
     c->status = st;
     c->revision = cursor_revision(c->cursor);
-    rs = etcdserverpb__range_response__unpack(NULL, c->packed.size,
+    rs = etcdserverpb__range_response__unpack(nullptr, c->packed.size,
                                               c->packed.data);
     cancel(c);
     ck_assert_ptr_nonnull(rs);
     look_at(c, rs);
-    etcdserverpb__range_response__free_unpacked(rs, NULL);
+    etcdserverpb__range_response__free_unpacked(rs, nullptr);
 }
 
 /* Keys from .. to (one, if to is "") at revision. */
@@ -428,7 +428,7 @@ TEST(gets_use_several_threads_that_ranges_leave_to_them)
     int64_t revision = put_many("old", "new");
 
     kvhistory_free(cursors.history);
-    cursors.history = kvhistory_new(NULL, db, STATEDB_FOR_READS, 4, &tasks);
+    cursors.history = kvhistory_new(nullptr, db, STATEDB_FOR_READS, 4, &tasks);
     for (size_t i = 0; i < ARRAY_LENGTH(ranges); i++) {
         ask(&ranges[i], "k/", "k0", revision);
     }
@@ -537,14 +537,14 @@ static struct applier *make_other(const char *old, const char *new)
     struct applier *loaded = applier_new();
     struct statedb *other;
 
-    ck_assert_int_eq(statedb_open(copy_path, NULL, CLUSTER, MEMBER, &other,
+    ck_assert_int_eq(statedb_open(copy_path, nullptr, CLUSTER, MEMBER, &other,
                                   error, sizeof(error)),
                      STATEDB_OK);
     {
         struct state_machine was = m;
         struct statedb *was_db = db;
 
-        state_machine_init(&m, NULL, NULL);
+        state_machine_init(&m, nullptr, nullptr);
         db = other;
         put_many(old, new);
         put("further", "x");
@@ -675,12 +675,12 @@ TEST(F7_replaced_file_is_closed_although_there_are_few_threads)
     kvhistory_close_replaced(cursors.history);
     run_all();
     statedb_close_replaced(db, STATEDB_FOR_ENTRIES);
-    ck_assert_int_eq(glob("/proc/self/fd/*", 0, NULL, &files), 0);
+    ck_assert_int_eq(glob("/proc/self/fd/*", 0, nullptr, &files), 0);
     for (size_t i = 0; i < files.gl_pathc; i++) {
         char name[400] = "";
 
         if (readlink(files.gl_pathv[i], name, sizeof(name) - 1) > 0 &&
-            strstr(name, "state.db") != NULL) {
+            strstr(name, "state.db") != nullptr) {
             ck_assert_msg(stat(name, &st) == 0, "%s is still open", name);
         }
     }
@@ -712,7 +712,7 @@ static void sql(const char *text)
     sqlite3 *shell;
 
     ck_assert_int_eq(sqlite3_open(path, &shell), SQLITE_OK);
-    ck_assert_int_eq(sqlite3_exec(shell, text, NULL, NULL, NULL), SQLITE_OK);
+    ck_assert_int_eq(sqlite3_exec(shell, text, nullptr, nullptr, nullptr), SQLITE_OK);
     sqlite3_close(shell);
 }
 
@@ -749,7 +749,7 @@ TEST(F04_a_row_of_another_key_ends_the_process, .exit_status = 1)
     put("b", "1");
     put("b", "2");
     persist();
-    state_machine_init(&other, NULL, NULL);
+    state_machine_init(&other, nullptr, nullptr);
     ck_assert_int_eq(state_machine_put(&other, "a", "1", 0), ST_OK);
     ck_assert_int_eq(state_machine_put(&other, "a", "2", 0), ST_OK);
     changeset_free(applier_take_changes(other.applier));

@@ -89,7 +89,7 @@ static size_t old_size;
 
 static void open_db(void)
 {
-    ck_assert_msg(!statedb_open(path, NULL, 1, 2, &db, error, sizeof(error)),
+    ck_assert_msg(!statedb_open(path, nullptr, 1, 2, &db, error, sizeof(error)),
                   "%s", error);
     ck_assert(!statedb_set_wal_pages(db, 16));
 }
@@ -240,7 +240,7 @@ static bool is_adopted(void)
     struct statedb_log_start start = {};
     bool is_set;
 
-    ck_assert(!statedb_open(path, NULL, 1, 7, &db, error, sizeof(error)));
+    ck_assert(!statedb_open(path, nullptr, 1, 7, &db, error, sizeof(error)));
     ck_assert(!statedb_get_log_start(db, &start));
     is_set = start.installed_index == 2 && start.configuration.size == 1;
     buffer_release(&start.configuration);
@@ -269,7 +269,7 @@ TEST(G7_new_id_is_stored_or_its_failure_is_reported, .runs = 2)
         ck_assert(st == STATEDB_OK ? contents().index == 2 : code != 0);
         ck_assert(_i == 1 || st != STATEDB_OK || is_adopted());
     }
-    db = NULL;
+    db = nullptr;
 }
 
 int main(void)

@@ -96,7 +96,7 @@ static void save(void)
 {
     struct changeset *c = applier_take_changes(m.applier);
 
-    if (c != NULL) {
+    if (c != nullptr) {
         ck_assert_int_eq(statedb_write(db, &c, 1), STATEDB_OK);
         applier_persisted(m.applier, c->index);
         changeset_free(c);
@@ -118,7 +118,7 @@ static void set(size_t key, size_t size)
     if (size > 0) {
         state_machine_command(&m, put);
     } else {
-        state_machine_delete(&m, name_of(key), NULL);
+        state_machine_delete(&m, name_of(key), nullptr);
     }
 }
 
@@ -340,7 +340,7 @@ static sqlite3 *run_outside(const char *sql)
     sqlite3 *other;
 
     ck_assert_int_eq(sqlite3_open(path, &other), SQLITE_OK);
-    ck_assert_int_eq(sqlite3_exec(other, sql, NULL, NULL, NULL), SQLITE_OK);
+    ck_assert_int_eq(sqlite3_exec(other, sql, nullptr, nullptr, nullptr), SQLITE_OK);
     return other;
 }
 
@@ -392,7 +392,7 @@ int main(void)
 {
     const char *text = getenv("SEED");
 
-    seed = text != NULL ? (unsigned)strtoul(text, NULL, 0) : seed;
+    seed = text != nullptr ? (unsigned)strtoul(text, nullptr, 0) : seed;
     printf("SEED=%u\n", seed);
     fflush(stdout);
     return suite_run(setup, close_store);

@@ -35,7 +35,7 @@ static void setup(void)
     snprintf(path, sizeof(path), "%s/state.db", suite_directory());
     faulty_vfs_install();
     error[0] = '\0';
-    state_machine_init(&m, NULL, NULL);
+    state_machine_init(&m, nullptr, nullptr);
 }
 
 static void teardown(void)
@@ -51,7 +51,7 @@ static enum statedb_status open_with(const char *vfs, struct statedb **db)
 static struct statedb *open_db(void)
 {
     struct statedb *db;
-    enum statedb_status st = open_with(NULL, &db);
+    enum statedb_status st = open_with(nullptr, &db);
 
     ck_assert_msg(st == STATEDB_OK, "%s", error);
     return db;
@@ -60,7 +60,7 @@ static struct statedb *open_db(void)
 static enum statedb_status write_all(struct statedb *db)
 {
     struct changeset *c = applier_take_changes(m.applier);
-    enum statedb_status st = statedb_write(db, &c, c != NULL);
+    enum statedb_status st = statedb_write(db, &c, c != nullptr);
 
     changeset_free(c);
     return st;
@@ -84,7 +84,7 @@ static void sql(const char *text)
     sqlite3 *db;
 
     ck_assert_int_eq(sqlite3_open(path, &db), SQLITE_OK);
-    ck_assert_msg(sqlite3_exec(db, text, NULL, NULL, NULL) == SQLITE_OK, "%s",
+    ck_assert_msg(sqlite3_exec(db, text, nullptr, nullptr, nullptr) == SQLITE_OK, "%s",
                   sqlite3_errmsg(db));
     sqlite3_close(db);
 }
@@ -105,13 +105,13 @@ static void random_command(struct state_machine *machine, struct rng *g)
         state_machine_revoke(machine, lease, 0);
         break;
     case 2:
-        state_machine_delete(machine, key, rng_below(g, 2) ? "k/5" : NULL);
+        state_machine_delete(machine, key, rng_below(g, 2) ? "k/5" : nullptr);
         break;
     case 3:
         state_machine_acquire(machine, "lock", lease, 10, false);
         break;
     case 4:
-        state_machine_put(machine, key, NULL, 0);
+        state_machine_put(machine, key, nullptr, 0);
         break;
     case 5:
         state_machine_checkpoint(machine, rng_below(g, 1000), lease,
@@ -267,7 +267,7 @@ TEST(active_alarms_are_loaded)
     set_alarm(2, false);
     set_alarm(3, false);
     ck_assert_int_eq(write_all(db), STATEDB_OK);
-    state_machine_init(&loaded, NULL, NULL);
+    state_machine_init(&loaded, nullptr, nullptr);
     ck_assert_int_eq(statedb_load(db, loaded.applier), STATEDB_OK);
     alarms = applier_alarms(loaded.applier, &n);
     ck_assert_uint_eq(n, 2);
@@ -362,7 +362,7 @@ TEST(several_changesets_go_in_one_write)
     for (size_t i = 0; i < 3; i++) {
         changeset_free(c[i]);
     }
-    state_machine_init(&loaded, NULL, NULL);
+    state_machine_init(&loaded, nullptr, nullptr);
     ck_assert_int_eq(statedb_load(db, loaded.applier), STATEDB_OK);
     same(&m, &loaded);
     state_machine_release(&loaded);
@@ -380,7 +380,7 @@ TEST(any_number_of_revisions_goes_in_one_write)
             char key[16];
 
             snprintf(key, sizeof(key), "k/%d", i);
-            state_machine_put(&m, key, i % 5 == 0 ? NULL : key, 0);
+            state_machine_put(&m, key, i % 5 == 0 ? nullptr : key, 0);
         }
         if (n % 6 == 0) {
             state_machine_delete(&m, "k/2", "k/4");
@@ -403,7 +403,7 @@ TEST(fetch_of_a_missing_value_reports_an_error)
     Mvccpb__KeyValue pair = MVCCPB__KEY_VALUE__INIT;
 
     state_machine_put(&m, "a", "", 0);
-    state_machine_delete(&m, "a", NULL);
+    state_machine_delete(&m, "a", nullptr);
     ck_assert_int_eq(write_all(db), STATEDB_OK);
     ck_assert(state_machine_fetch_statedb(db, 2, 0, &m.arena, &pair));
     ck_assert_int_eq(pair.mod_revision, 2);
@@ -515,7 +515,7 @@ TEST(F7_reader_is_reported_when_a_small_wal_fills_the_disk, .runs = 2)
     ck_assert_int_eq(open_with(FAULTY_VFS, &db), STATEDB_OK);
     ck_assert_int_eq(statedb_set_wal_pages(db, 16), STATEDB_OK);
     ck_assert_int_eq(sqlite3_open(path, &other), SQLITE_OK);
-    ck_assert_int_eq(sqlite3_exec(other, query, NULL, NULL, NULL), SQLITE_OK);
+    ck_assert_int_eq(sqlite3_exec(other, query, nullptr, nullptr, nullptr), SQLITE_OK);
     state_machine_put(&m, "a", value, 0);
     ck_assert_int_eq(write_all(db), STATEDB_OK);
     ck_assert_uint_eq(statedb_pinned_wal_bytes(db), 0);
@@ -562,7 +562,7 @@ static int set_busy_timeout(sqlite3 *db, char **message, const void *api)
  */
 static void wait_for_locks_in_real_time(void)
 {
-    sqlite3_vfs_find(NULL)->xSleep = sleep_in_real_time;
+    sqlite3_vfs_find(nullptr)->xSleep = sleep_in_real_time;
     ck_assert_int_eq(sqlite3_auto_extension((void (*)(void))set_busy_timeout),
                      SQLITE_OK);
 }
@@ -584,7 +584,7 @@ static void *keep_fetching(void *who)
     }
     statedb_end_fetches(fetched_db, *(enum statedb_fetcher *)who);
     arena_release(&arena);
-    return NULL;
+    return nullptr;
 }
 
 /* The fetches overlap, so the WAL has a reader at almost any time. */
@@ -598,7 +598,7 @@ TEST(G3_the_wal_restarts_while_several_threads_fetch)
 
     wait_for_locks_in_real_time();
     ck_assert_int_eq(
-        statedb_open(path, NULL, 1, 2, &fetched_db, error, sizeof(error)),
+        statedb_open(path, nullptr, 1, 2, &fetched_db, error, sizeof(error)),
         STATEDB_OK);
     ck_assert_int_eq(statedb_set_wal_pages(fetched_db, 16), STATEDB_OK);
     memset(value, 'x', sizeof(value) - 1);
@@ -609,12 +609,12 @@ TEST(G3_the_wal_restarts_while_several_threads_fetch)
         ck_assert_int_eq(stat(wal, &st), 0);
         ck_assert_int_lt(st.st_size, 1000000); /* of 5 MB */
         for (size_t k = 0; i == 0 && k < ARRAY_LENGTH(who); k++) {
-            pthread_create(&threads[k], NULL, keep_fetching, &who[k]);
+            pthread_create(&threads[k], nullptr, keep_fetching, &who[k]);
         }
     }
     fetches_end = true;
     for (size_t k = 0; k < ARRAY_LENGTH(who); k++) {
-        pthread_join(threads[k], NULL);
+        pthread_join(threads[k], nullptr);
     }
     free(wal);
     statedb_close(fetched_db);
@@ -627,7 +627,7 @@ TEST(G2_database_has_the_settings_that_durability_needs)
     sqlite3_stmt *stmt;
 
     ck_assert_int_eq(sqlite3_open(path, &other), SQLITE_OK);
-    sqlite3_prepare_v2(other, "PRAGMA journal_mode", -1, &stmt, NULL);
+    sqlite3_prepare_v2(other, "PRAGMA journal_mode", -1, &stmt, nullptr);
     ck_assert_int_eq(sqlite3_step(stmt), SQLITE_ROW);
     ck_assert_str_eq((const char *)sqlite3_column_text(stmt, 0), "wal");
     sqlite3_finalize(stmt);
@@ -654,7 +654,7 @@ static int64_t ask(const char *text)
     int64_t answer;
 
     ck_assert_int_eq(sqlite3_open(path, &db), SQLITE_OK);
-    ck_assert_int_eq(sqlite3_prepare_v2(db, text, -1, &stmt, NULL), SQLITE_OK);
+    ck_assert_int_eq(sqlite3_prepare_v2(db, text, -1, &stmt, nullptr), SQLITE_OK);
     ck_assert_int_eq(sqlite3_step(stmt), SQLITE_ROW);
     answer = sqlite3_column_int64(stmt, 0);
     sqlite3_finalize(stmt);
@@ -667,9 +667,9 @@ TEST(another_connection_can_read_the_open_database)
     struct statedb *db = open_db();
 
     state_machine_grant(&m, 5, 10);
-    state_machine_put(&m, "a", NULL, 5);
+    state_machine_put(&m, "a", nullptr, 5);
     state_machine_put(&m, "a", "x", 0);
-    state_machine_delete(&m, "a", NULL);
+    state_machine_delete(&m, "a", nullptr);
     ck_assert_int_eq(write_all(db), STATEDB_OK);
     ck_assert_int_eq(ask("PRAGMA application_id"), 0x7061776c);
     ck_assert_int_eq(ask("PRAGMA user_version"), 11);
@@ -701,9 +701,9 @@ static void *write_in_a_thread(void *context)
     for (size_t i = 0; i < ARRAY_LENGTH(w->changes); i++) {
         /* The reader pauses after many fetches, and continues with this write.
          */
-        (void)poll(NULL, 0, 1);
+        (void)poll(nullptr, 0, 1);
         if (statedb_write(w->db, &w->changes[i], 1) != STATEDB_OK) {
-            return NULL;
+            return nullptr;
         }
         atomic_fetch_add(&w->done, 1);
     }
@@ -742,7 +742,7 @@ TEST(a_thread_fetches_while_the_state_thread_writes)
         }
         w.changes[i] = applier_take_changes(m.applier);
     }
-    ck_assert_int_eq(pthread_create(&thread, NULL, write_in_a_thread, &w), 0);
+    ck_assert_int_eq(pthread_create(&thread, nullptr, write_in_a_thread, &w), 0);
     wait_until(fetch_newest(&w), (void)0);
     ck_assert_int_eq(pthread_join(thread, &result), 0);
     ck_assert_ptr_nonnull(result);
@@ -758,14 +758,14 @@ TEST(users_and_roles_are_loaded)
     struct statedb *db = open_db();
     struct state_machine loaded;
 
-    state_machine_add_user(&m, AUTH_ROOT, NULL);
+    state_machine_add_user(&m, AUTH_ROOT, nullptr);
     state_machine_add_user(&m, "u", "a");
     state_machine_add_user(&m, "gone", "b");
     ck_assert_int_eq(write_all(db), STATEDB_OK);
     state_machine_enable_auth(&m);
     state_machine_delete_user(&m, "gone");
     ck_assert_int_eq(write_all(db), STATEDB_OK);
-    state_machine_init(&loaded, NULL, NULL);
+    state_machine_init(&loaded, nullptr, nullptr);
     ck_assert_int_eq(statedb_load(db, loaded.applier), STATEDB_OK);
     same(&m, &loaded);
     ck_assert(auth_is_enabled(applier_auth(loaded.applier)));
@@ -785,13 +785,13 @@ TEST(another_members_file_is_rejected)
     struct statedb *db = open_db();
 
     statedb_close(db);
-    ck_assert_int_eq(statedb_open(path, NULL, CLUSTER, MEMBER + 1, &db, error,
+    ck_assert_int_eq(statedb_open(path, nullptr, CLUSTER, MEMBER + 1, &db, error,
                                   sizeof(error)),
                      STATEDB_CORRUPT);
     ck_assert_ptr_null(db);
     ck_assert_ptr_nonnull(strstr(error, "member 3"));
     ck_assert_int_eq(
-        statedb_open(path, NULL, CLUSTER + 1, MEMBER, &db, error, 300),
+        statedb_open(path, nullptr, CLUSTER + 1, MEMBER, &db, error, 300),
         STATEDB_MISMATCH);
     ck_assert_ptr_nonnull(strstr(error, "fedcba9876543211"));
     ck_assert_ptr_null(strchr(error, '\n'));
@@ -805,7 +805,7 @@ TEST(a_newer_schema_is_rejected)
 
     statedb_close(db);
     sql("PRAGMA user_version = 99");
-    ck_assert_int_eq(open_with(NULL, &db), STATEDB_VERSION);
+    ck_assert_int_eq(open_with(nullptr, &db), STATEDB_VERSION);
     ck_assert_ptr_nonnull(strstr(error, "schema version 99"));
     sql("PRAGMA user_version = 11");
     db = open_db();
@@ -818,10 +818,10 @@ TEST(foreign_file_is_left_unchanged)
     FILE *f;
 
     sql("CREATE TABLE theirs (x)");
-    ck_assert_int_eq(open_with(NULL, &db), STATEDB_VERSION);
+    ck_assert_int_eq(open_with(nullptr, &db), STATEDB_VERSION);
     ck_assert_ptr_nonnull(strstr(error, path));
     sql("INSERT INTO theirs VALUES (1); PRAGMA user_version = 5");
-    ck_assert_int_eq(open_with(NULL, &db), STATEDB_VERSION);
+    ck_assert_int_eq(open_with(nullptr, &db), STATEDB_VERSION);
     ck_assert_ptr_nonnull(strstr(error, "not a pawl state database"));
     remove_files();
     f = fopen(path, "w");
@@ -829,10 +829,10 @@ TEST(foreign_file_is_left_unchanged)
         fprintf(f, "not a database\n");
     }
     fclose(f);
-    ck_assert_int_eq(open_with(NULL, &db), STATEDB_CORRUPT);
+    ck_assert_int_eq(open_with(nullptr, &db), STATEDB_CORRUPT);
     ck_assert_ptr_null(db);
     snprintf(path, sizeof(path), "%s/no/such/state.db", suite_directory());
-    ck_assert_int_eq(open_with(NULL, &db), STATEDB_IO);
+    ck_assert_int_eq(open_with(nullptr, &db), STATEDB_IO);
     ck_assert_ptr_nonnull(strstr(error, "no/such"));
 }
 
@@ -881,11 +881,11 @@ TEST(F4_F11_changed_lost_or_added_row_is_detected)
         struct state_machine loaded;
 
         state_machine_release(&m);
-        state_machine_init(&m, NULL, NULL);
+        state_machine_init(&m, nullptr, nullptr);
         state_machine_configure(&m, 3);
         state_machine_grant(&m, 1, 10);
         state_machine_put(&m, "a", "", 0);
-        state_machine_delete(&m, "a", NULL);
+        state_machine_delete(&m, "a", nullptr);
         state_machine_put(&m, "b", "", 1);
         state_machine_checkpoint(&m, 5, 1, 7);
         state_machine_guard(&m, "g/", "l");
@@ -894,8 +894,8 @@ TEST(F4_F11_changed_lost_or_added_row_is_detected)
         ck_assert_int_eq(write_all(db), STATEDB_OK);
         statedb_close(db);
         sql(corruption[i]);
-        state_machine_init(&loaded, NULL, NULL);
-        if (open_with(NULL, &db) == STATEDB_OK) {
+        state_machine_init(&loaded, nullptr, nullptr);
+        if (open_with(nullptr, &db) == STATEDB_OK) {
             ck_assert_int_eq(statedb_load(db, loaded.applier), STATEDB_CORRUPT);
             ck_assert_ptr_nonnull(strstr(statedb_error(db), path));
             statedb_close(db);
@@ -925,7 +925,7 @@ TEST(F2_corruption_is_not_taken_for_another_members_file)
     for (size_t i = 0; i < ARRAY_LENGTH(corruption); i++) {
         statedb_close(open_db());
         sql(corruption[i]);
-        ck_assert_int_eq(open_with(NULL, &db), STATEDB_CORRUPT);
+        ck_assert_int_eq(open_with(nullptr, &db), STATEDB_CORRUPT);
         remove_files();
     }
 }
@@ -941,7 +941,7 @@ TEST(F2_file_header_with_a_later_sqlite_format_counts_as_corruption)
         ck_assert_int_eq(fseek(f, at, SEEK_SET), 0);
         ck_assert_int_eq(fputc(2 | 8, f), 2 | 8);
         fclose(f);
-        ck_assert_int_eq(open_with(NULL, &db), STATEDB_CORRUPT);
+        ck_assert_int_eq(open_with(nullptr, &db), STATEDB_CORRUPT);
         remove_files();
     }
 }
@@ -987,7 +987,7 @@ static int write_batches(void)
 
     rng_init(&g, 7);
     state_machine_release(&m);
-    state_machine_init(&m, NULL, NULL);
+    state_machine_init(&m, nullptr, nullptr);
     if (open_with(FAULTY_VFS, &db) != STATEDB_OK) {
         ck_assert_uint_gt(strlen(error), strlen(path));
         return -1;
@@ -1102,7 +1102,7 @@ static bool try_full(unsigned kind, long n, int code, const char *value)
     remove_files();
     fault = (struct fault){.after = -1};
     state_machine_release(&m);
-    state_machine_init(&m, NULL, NULL);
+    state_machine_init(&m, nullptr, nullptr);
     ck_assert_int_eq(open_with(FAULTY_VFS, &db), STATEDB_OK);
     state_machine_grant(&m, 1, 10);
     state_machine_put(&m, "a", "before", 1);
@@ -1167,7 +1167,7 @@ TEST(F7_write_rejected_by_a_full_disk_is_not_in_the_file)
         remove_files();
         fault = (struct fault){.after = -1};
         state_machine_release(&m);
-        state_machine_init(&m, NULL, NULL);
+        state_machine_init(&m, nullptr, nullptr);
         ck_assert_int_eq(open_with(FAULTY_VFS, &db), STATEDB_OK);
         state_machine_put(&m, "a", "before", 0);
         ck_assert_int_eq(write_all(db), STATEDB_OK);
@@ -1184,7 +1184,7 @@ TEST(F7_write_rejected_by_a_full_disk_is_not_in_the_file)
             struct state_machine loaded;
 
             db = open_db();
-            state_machine_init(&loaded, NULL, NULL);
+            state_machine_init(&loaded, nullptr, nullptr);
             ck_assert_int_eq(statedb_load(db, loaded.applier), STATEDB_OK);
             ck_assert_uint_eq(applier_index(loaded.applier), index);
             state_machine_release(&loaded);
@@ -1207,7 +1207,7 @@ TEST(F7_a_checkpoint_that_finds_no_space_is_made_later)
 
         remove_files();
         state_machine_release(&m);
-        state_machine_init(&m, NULL, NULL);
+        state_machine_init(&m, nullptr, nullptr);
         fault = (struct fault){.after = -1};
         ck_assert_int_eq(open_with(FAULTY_VFS, &db), STATEDB_OK);
         state_machine_put(&m, "a", value, 0);
@@ -1276,7 +1276,7 @@ TEST(checksum_stays_correct_when_rows_are_deleted)
     ck_assert_int_eq(write_all(db), STATEDB_OK);
     statedb_close(db);
     db = open_db();
-    state_machine_init(&loaded, NULL, NULL);
+    state_machine_init(&loaded, nullptr, nullptr);
     ck_assert_msg(statedb_load(db, loaded.applier) == STATEDB_OK, "%s",
                   statedb_error(db));
     same(&m, &loaded);
@@ -1320,7 +1320,7 @@ TEST(copy_finishes_even_if_writes_outpace_its_steps)
     ck_assert_int_eq(write_all(db), STATEDB_OK);
     snprintf(name, sizeof name, "%s.copy", path);
     copy = statedb_copy_begin(db, name, error, sizeof error);
-    ck_assert_msg(copy != NULL, "%s", error);
+    ck_assert_msg(copy != nullptr, "%s", error);
     for (int i = 0; !done; i++) {
         ck_assert_int_lt(i, 200);
         state_machine_put(&m, "a", value, 0);
@@ -1436,7 +1436,7 @@ TEST(values_of_any_size_are_loaded_fetched_and_shown)
         put_large(key, sizes[i % ARRAY_LENGTH(sizes)]);
         bytes += (int64_t)sizes[i % ARRAY_LENGTH(sizes)];
     }
-    state_machine_delete(&m, "d", NULL);
+    state_machine_delete(&m, "d", nullptr);
     ck_assert_int_eq(write_all(db), STATEDB_OK);
     state_machine_init(&loaded, state_machine_fetch_statedb, db);
     ck_assert_int_eq(statedb_load(db, loaded.applier), STATEDB_OK);
@@ -1581,7 +1581,7 @@ TEST(F2_corrupt_large_value_is_found_before_it_is_used)
         ck_assert_int_eq(write_all(db), STATEDB_OK);
         sql(large_value_corruptions[i].sql);
         state_machine_release(&m);
-        state_machine_init(&m, NULL, NULL);
+        state_machine_init(&m, nullptr, nullptr);
         ck_assert_int_eq(statedb_load(db, m.applier),
                          large_value_corruptions[i].is_found_at_start
                              ? STATEDB_CORRUPT
@@ -1597,7 +1597,7 @@ TEST(F2_corrupt_large_value_is_found_before_it_is_used)
         statedb_close(db);
         remove_files();
         state_machine_release(&m);
-        state_machine_init(&m, NULL, NULL);
+        state_machine_init(&m, nullptr, nullptr);
     }
     free(copy);
 }
@@ -1646,7 +1646,7 @@ TEST(G7_duplicate_row_is_rejected)
         ck_assert_int_eq(statedb_write(db, &c, 1), STATEDB_CORRUPT);
         changeset_free(c);
     }
-    state_machine_init(&loaded, NULL, NULL);
+    state_machine_init(&loaded, nullptr, nullptr);
     ck_assert_int_eq(statedb_load(db, loaded.applier), STATEDB_OK);
     same(&m, &loaded);
     state_machine_release(&loaded);

@@ -28,7 +28,7 @@ static void setup(void)
 {
     snprintf(path, sizeof(path), "%s/state.db", suite_directory());
     faulty_vfs_install();
-    state_machine_init(&m, NULL, NULL);
+    state_machine_init(&m, nullptr, nullptr);
     base = event_base_new();
     persisted = 0;
     n_called = 0;
@@ -83,7 +83,7 @@ static raft_index stored(void)
     struct state_machine loaded;
     raft_index index;
 
-    state_machine_init(&loaded, NULL, NULL);
+    state_machine_init(&loaded, nullptr, nullptr);
     ck_assert_int_eq(statedb_load(db, loaded.applier), STATEDB_OK);
     index = applier_index(loaded.applier);
     state_machine_release(&loaded);
@@ -108,7 +108,7 @@ static void look(void *context, struct statedb *of)
 {
     struct state_machine loaded;
 
-    state_machine_init(&loaded, NULL, NULL);
+    state_machine_init(&loaded, nullptr, nullptr);
     if (statedb_load(of, loaded.applier) == STATEDB_OK) {
         *(raft_index *)context = applier_index(loaded.applier);
     }
@@ -122,12 +122,12 @@ static void look(void *context, struct statedb *of)
 TEST(D7_call_runs_after_the_writes_queued_before_it)
 {
     struct statedb *db = open_db();
-    struct statethread *t = statethread_new(base, db, on_persisted, NULL);
+    struct statethread *t = statethread_new(base, db, on_persisted, nullptr);
     raft_index at_call = 0, at_end = 0;
 
-    pthread_mutex_init(&gate, NULL);
+    pthread_mutex_init(&gate, nullptr);
     pthread_mutex_lock(&gate);
-    statethread_call(t, pass_gate, called, NULL);
+    statethread_call(t, pass_gate, called, nullptr);
     write_one(t);
     write_one(t);
     statethread_call(t, look, called, &at_call);
@@ -157,7 +157,7 @@ static void on_persisted_again(void *context, raft_index index)
 TEST(removals_are_written_after_the_compaction_itself)
 {
     struct statedb *db = open_db();
-    struct statethread *t = statethread_new(base, db, on_persisted_again, NULL);
+    struct statethread *t = statethread_new(base, db, on_persisted_again, nullptr);
 
     state_machine_put(&m, "a", "x", 0);
     state_machine_put(&m, "a", "y", 0);
@@ -180,12 +180,12 @@ TEST(removals_are_written_after_the_compaction_itself)
 static void retry_rejected_write(unsigned kinds, int code)
 {
     struct statedb *db = open_db();
-    struct statethread *t = statethread_new(base, db, on_persisted, NULL);
+    struct statethread *t = statethread_new(base, db, on_persisted, nullptr);
 
     fault = (struct fault){.kinds = kinds, .code = code};
     write_one(t);
     write_one(t);
-    statethread_call(t, call, called, NULL);
+    statethread_call(t, call, called, nullptr);
     while (persisted < applier_index(m.applier) || n_called == 0) {
         ck_assert_int_ge(event_base_loop(base, EVLOOP_ONCE), 0);
     }
@@ -198,7 +198,7 @@ static void retry_rejected_write(unsigned kinds, int code)
 static void stop_while_rejected(unsigned kinds, int code)
 {
     struct statedb *db = open_db();
-    struct statethread *t = statethread_new(base, db, on_persisted, NULL);
+    struct statethread *t = statethread_new(base, db, on_persisted, nullptr);
     raft_index before;
 
     write_one(t);
@@ -209,7 +209,7 @@ static void stop_while_rejected(unsigned kinds, int code)
     fault = (struct fault){.kinds = kinds, .code = code, .always = true};
     write_one(t);
     write_one(t);
-    statethread_call(t, call, called, NULL);
+    statethread_call(t, call, called, nullptr);
     statethread_free(t);
     fault = (struct fault){.after = -1};
     ck_assert_uint_eq(n_called, 1);
@@ -253,7 +253,7 @@ static void on_corruption(void *context)
 TEST(F2_state_thread_reports_corruption, .exit_status = 7)
 {
     struct statethread *t =
-        statethread_new(base, open_db(), on_persisted, NULL);
+        statethread_new(base, open_db(), on_persisted, nullptr);
 
     statethread_set_on_corruption(t, on_corruption, &persisted);
     fault = (struct fault){

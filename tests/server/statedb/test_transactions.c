@@ -35,7 +35,7 @@ static void setup(void)
 {
     snprintf(path, sizeof(path), "%s/state.db", suite_directory());
     faulty_vfs_install();
-    state_machine_init(&m, NULL, NULL);
+    state_machine_init(&m, nullptr, nullptr);
     open_db();
 }
 
@@ -196,7 +196,7 @@ TEST(F7_wal_that_grew_for_a_reader_is_truncated_after_it)
 
     ck_assert_int_eq(sqlite3_open(path, &reader), SQLITE_OK);
     ck_assert_int_eq(
-        sqlite3_exec(reader, "BEGIN; SELECT * FROM state", NULL, NULL, NULL),
+        sqlite3_exec(reader, "BEGIN; SELECT * FROM state", nullptr, nullptr, nullptr),
         SQLITE_OK);
     put_many(60, 3, 1, 100000);
     save();
@@ -215,7 +215,7 @@ static void restart(const struct changeset *a, const struct changeset *b)
     fault = (struct fault){.after = -1};
     open_db();
     state_machine_release(&m);
-    state_machine_init(&m, NULL, NULL);
+    state_machine_init(&m, nullptr, nullptr);
     ck_assert_msg(statedb_load(db, m.applier) == STATEDB_OK, "%s",
                   statedb_error(db));
     a = applier_index(m.applier) == a->index ? a : b;

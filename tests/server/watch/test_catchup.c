@@ -15,7 +15,7 @@ static struct state_machine machine;
 
 static void setup(void)
 {
-    state_machine_init(&machine, NULL, NULL);
+    state_machine_init(&machine, nullptr, nullptr);
 }
 
 static void teardown(void)

@@ -135,7 +135,7 @@ static void record_event(struct subject *s, const Mvccpb__Event *e)
     copy_text(seen->key, sizeof(seen->key), e->kv->key.data, e->kv->key.len);
     copy_text(seen->value, sizeof(seen->value), e->kv->value.data,
               e->kv->value.len);
-    if (e->prev_kv != NULL) {
+    if (e->prev_kv != nullptr) {
         copy_text(seen->previous, sizeof(seen->previous),
                   e->prev_kv->value.data, e->prev_kv->value.len);
     }
@@ -146,10 +146,10 @@ static void send_events(void *context, struct watcher *w,
 {
     struct subject *s = (struct subject *)w;
     Etcdserverpb__WatchResponse *rs = etcdserverpb__watch_response__unpack(
-        NULL, batch->packed.size, batch->packed.data);
+        nullptr, batch->packed.size, batch->packed.data);
 
     (void)context;
-    ck_assert(s->is_in && has_space(NULL, w->stream, 0));
+    ck_assert(s->is_in && has_space(nullptr, w->stream, 0));
     ck_assert_ptr_nonnull(rs);
     ck_assert_uint_eq(rs->n_events, batch->n);
     for (size_t i = 0; i < rs->n_events; i++) {
@@ -161,7 +161,7 @@ static void send_events(void *context, struct watcher *w,
         record_event(s, rs->events[i]);
     }
     s->covered = batch->revision;
-    etcdserverpb__watch_response__free_unpacked(rs, NULL);
+    etcdserverpb__watch_response__free_unpacked(rs, nullptr);
 }
 
 static void on_compacted(void *context, struct watcher *w, int64_t compacted)
@@ -234,11 +234,11 @@ static void add_subject(struct subject *s)
         s->to[0] = '\0';
     } else if (kind == 2) {
         snprintf(s->to, sizeof(s->to), "%02u",
-                 (int)strtol(s->from, NULL, 10) + 10);
+                 (int)strtol(s->from, nullptr, 10) + 10);
     }
     s->watcher.from = slice_of_text(s->from);
     s->watcher.to =
-        s->to[0] != '\0' ? slice_of_text(s->to) : (struct slice){NULL, 0};
+        s->to[0] != '\0' ? slice_of_text(s->to) : (struct slice){nullptr, 0};
     s->watcher.options.prev_kv = below(2) == 0;
     s->watcher.options.no_put = below(5) == 0;
     s->watcher.options.no_delete = below(5) == 0;
@@ -342,7 +342,7 @@ static void new_hub(struct node *node,
 {
     const struct hub_config config = {
         .node = node,
-        .history = node == one_node.node ? one_node.history : NULL,
+        .history = node == one_node.node ? one_node.history : nullptr,
         .context = context,
         .has_space = has_space,
         .send = send,
@@ -361,11 +361,11 @@ static void new_hub(struct node *node,
 static void setup(void)
 {
     one_node_setup_with_state();
-    hub = NULL;
-    new_hub(one_node.node, send_events, NULL);
+    hub = nullptr;
+    new_hub(one_node.node, send_events, nullptr);
     all_changes = mem_alloc(CHANGES_MAX, sizeof(*all_changes));
     n_all_changes = 0;
-    node_listen(one_node.node, record_changes, NULL);
+    node_listen(one_node.node, record_changes, nullptr);
     for (size_t i = 0; i < WATCHERS; i++) {
         subjects[i] = (struct subject){
             .seen = mem_alloc(CHANGES_MAX, sizeof(struct seen))};
@@ -374,7 +374,7 @@ static void setup(void)
 
 static void teardown(void)
 {
-    node_unlisten(one_node.node, record_changes, NULL);
+    node_unlisten(one_node.node, record_changes, nullptr);
     hub_free(hub);
     for (size_t i = 0; i < WATCHERS; i++) {
         free(subjects[i].seen);
@@ -452,7 +452,7 @@ TEST(H5_watcher_of_compacted_revisions_is_removed)
     clients[0].is_full = false;
     hub_resume(&clients[0].stream);
     one_node_iteration();
-    ck_assert(subjects[1].n > 0 || clients[0].stream.reader != NULL);
+    ck_assert(subjects[1].n > 0 || clients[0].stream.reader != nullptr);
     ck_assert_int_eq(s->compacted, 20);
     ck_assert_uint_eq(s->n, 0);
 }
@@ -479,15 +479,15 @@ static void count_large_previous(void *n, struct watcher *w,
                                  const struct event_batch *batch)
 {
     Etcdserverpb__WatchResponse *rs = etcdserverpb__watch_response__unpack(
-        NULL, batch->packed.size, batch->packed.data);
+        nullptr, batch->packed.size, batch->packed.data);
 
     (void)w;
     for (size_t i = 0; i < rs->n_events; i++) {
         const Mvccpb__KeyValue *previous = rs->events[i]->prev_kv;
 
-        *(size_t *)n += previous != NULL && previous->value.len == LARGE_BYTES;
+        *(size_t *)n += previous != nullptr && previous->value.len == LARGE_BYTES;
     }
-    etcdserverpb__watch_response__free_unpacked(rs, NULL);
+    etcdserverpb__watch_response__free_unpacked(rs, nullptr);
 }
 
 static void propose_put(struct fake_write *x, const char *key, size_t size)
@@ -534,7 +534,7 @@ TEST(watcher_gets_a_cold_previous_value_although_a_compaction_follows,
     struct fake_write writes[4] = {};
     size_t n = 0;
 
-    node_unlisten(one_node.node, record_changes, NULL);
+    node_unlisten(one_node.node, record_changes, nullptr);
     new_hub(one_node.node, count_large_previous, &n);
     kv_set_cache_max(kv, 1);
     propose_put(&writes[0], "a", LARGE_BYTES);
@@ -571,7 +571,7 @@ TEST(watcher_gets_a_cold_previous_value_although_a_compaction_follows,
     }
     ck_assert(fate > IS_JOINED || n == 1u + (fate == IS_JOINED && offset == 0));
     one_node_until(kv_is_trimmed(kv)); /* the pin has ended */
-    node_listen(one_node.node, record_changes, NULL);
+    node_listen(one_node.node, record_changes, nullptr);
 }
 
 static void set_flag(void *flag)
@@ -664,7 +664,7 @@ TEST(watcher_stays_current_and_one_fetch_gets_many_cold_previous_values)
                       node_tasks(one_node.node));
     size_t n = 0;
 
-    node_unlisten(one_node.node, record_changes, NULL);
+    node_unlisten(one_node.node, record_changes, nullptr);
     new_hub(one_node.node, count_large_previous, &n);
     kv_set_cache_max(applier_kv(one_node.applier), 1);
     ck_assert_uint_eq(put_cold_keys(history), 0);
@@ -675,7 +675,7 @@ TEST(watcher_stays_current_and_one_fetch_gets_many_cold_previous_values)
     subjects[0].is_in = false;
     ck_assert_uint_eq(put_cold_keys(history), 0);
     kvhistory_free(history);
-    node_listen(one_node.node, record_changes, NULL);
+    node_listen(one_node.node, record_changes, nullptr);
 }
 
 static size_t n_batches;
@@ -714,14 +714,14 @@ static void share_a_reader(void)
     one_node.in_steps = true;
     watch_all(&clients[0], &subjects[0], 5);
     watch_all(&clients[1], &subjects[1], 5);
-    one_node_until(clients[1].stream.reader != NULL);
+    one_node_until(clients[1].stream.reader != nullptr);
     ck_assert_ptr_eq(clients[0].stream.reader, clients[1].stream.reader);
 }
 
 static void expect_events_for_the_second_only(void)
 {
     one_node_until(subjects[1].covered == revision_now() &&
-                   clients[0].stream.reader == NULL);
+                   clients[0].stream.reader == nullptr);
     ck_assert_uint_eq(subjects[0].n, 0);
     ck_assert_uint_eq(clients[0].memory.used, clients[0].others);
 }
@@ -824,7 +824,7 @@ TEST(H6_changes_in_an_installed_snapshot_are_sent)
 
     leader = three_nodes_elect(w);
     requester = three_nodes_follower_of(leader);
-    new_hub(w->members[requester - 1].node, send_events, NULL);
+    new_hub(w->members[requester - 1].node, send_events, nullptr);
     put_at(w, leader, "2");
     watch_k(now, 3);
     watch_k(later, 5);
@@ -841,7 +841,7 @@ TEST(H6_changes_in_an_installed_snapshot_are_sent)
     put_at(w, three_nodes_leader_of(w, requester), "5");
     ck_assert(now->n == 3 && later->n == 1);
     ck_assert_int_eq(later->seen[0].mod_revision, 5);
-    new_hub(one_node.node, send_events, NULL);
+    new_hub(one_node.node, send_events, nullptr);
     three_nodes_free(w);
 }
 
@@ -918,7 +918,7 @@ TEST(events_with_many_large_values_are_not_built_at_once)
     Etcdserverpb__DeleteRangeRequest erase =
         ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
 
-    node_unlisten(one_node.node, record_changes, NULL);
+    node_unlisten(one_node.node, record_changes, nullptr);
     new_hub(one_node.node, count_missed_events, &n);
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
     cmd.put = &put;
@@ -942,7 +942,7 @@ TEST(events_with_many_large_values_are_not_built_at_once)
     cmd.delete_range = &erase;
     one_node_propose(&writes[LARGE_KEYS], &cmd);
     one_node_until(n == 2 * LARGE_KEYS);
-    node_listen(one_node.node, record_changes, NULL);
+    node_listen(one_node.node, record_changes, nullptr);
 }
 
 /* gRPC clients reject a message above 4 MiB, and do so again when they resume.
@@ -952,7 +952,7 @@ static void check_size_of_events(void *n, struct watcher *w,
 {
     struct subject *s = (struct subject *)w;
     Etcdserverpb__WatchResponse *rs = etcdserverpb__watch_response__unpack(
-        NULL, batch->packed.size, batch->packed.data);
+        nullptr, batch->packed.size, batch->packed.data);
     int64_t first = rs->events[0]->kv->mod_revision;
 
     ck_assert_uint_eq(rs->n_events, batch->n);
@@ -962,7 +962,7 @@ static void check_size_of_events(void *n, struct watcher *w,
     ck_assert(first == batch->revision || batch->packed.size < (4 << 20) - 100);
     s->covered = batch->revision;
     count_events(n, w, batch);
-    etcdserverpb__watch_response__free_unpacked(rs, NULL);
+    etcdserverpb__watch_response__free_unpacked(rs, nullptr);
 }
 
 /* Small and large revisions, and a delete whose events have more than 4 MiB. */
@@ -977,7 +977,7 @@ TEST(several_revisions_in_one_batch_stay_below_4_mib)
     Etcdserverpb__DeleteRangeRequest erase =
         ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
 
-    node_unlisten(one_node.node, record_changes, NULL);
+    node_unlisten(one_node.node, record_changes, nullptr);
     new_hub(one_node.node, check_size_of_events, &n);
     subjects[0].covered = revision_now();
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
@@ -1003,7 +1003,7 @@ TEST(several_revisions_in_one_batch_stay_below_4_mib)
     subjects[0].watcher.options.prev_kv = true;
     hub_add(&clients[0].stream, &subjects[0].watcher);
     one_node_until(n == 2 * PUTS);
-    node_listen(one_node.node, record_changes, NULL);
+    node_listen(one_node.node, record_changes, nullptr);
 }
 
 int main(void)

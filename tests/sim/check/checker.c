@@ -111,8 +111,8 @@ static void make_list(struct search *s)
     }
     qsort(s->nodes + 1, n - 1, sizeof s->nodes[0], compare);
     for (size_t i = 0; i < n; i++) {
-        s->nodes[i].next = i + 1 < n ? &s->nodes[i + 1] : NULL;
-        s->nodes[i].previous = i > 0 ? &s->nodes[i - 1] : NULL;
+        s->nodes[i].next = i + 1 < n ? &s->nodes[i + 1] : nullptr;
+        s->nodes[i].previous = i > 0 ? &s->nodes[i - 1] : nullptr;
         if (i > 0 && s->nodes[i].is_end) {
             begins[s->nodes[i].op]->match = &s->nodes[i];
         } else if (i > 0) {
@@ -125,7 +125,7 @@ static void make_list(struct search *s)
 static void unlink_one(struct moment *x)
 {
     x->previous->next = x->next;
-    if (x->next != NULL) {
+    if (x->next != nullptr) {
         x->next->previous = x->previous;
     }
 }
@@ -133,7 +133,7 @@ static void unlink_one(struct moment *x)
 static void relink_one(struct moment *x)
 {
     x->previous->next = x;
-    if (x->next != NULL) {
+    if (x->next != nullptr) {
         x->next->previous = x;
     }
 }
@@ -159,7 +159,7 @@ static bool advance(struct search *s, struct moment *begin)
     s->done = done;
     s->value = value;
     unlink_one(begin);
-    if (begin->match != NULL) {
+    if (begin->match != nullptr) {
         unlink_one(begin->match);
         s->n_to_end--;
     }
@@ -175,12 +175,12 @@ static struct moment *back_up(struct search *s)
     struct moment *begin;
 
     if (s->n_stack == 0) {
-        return NULL;
+        return nullptr;
     }
     begin = s->stack[--s->n_stack].begin;
     s->value = s->stack[s->n_stack].value;
     s->done ^= s->marks[begin->op];
-    if (begin->match != NULL) {
+    if (begin->match != nullptr) {
         relink_one(begin->match);
         s->n_to_end++;
     }
@@ -196,12 +196,12 @@ static enum check_result search(struct search *s, uint64_t steps_max)
         if (i >= steps_max) {
             return CHECK_UNDECIDED;
         }
-        if (at != NULL && !at->is_end) {
+        if (at != nullptr && !at->is_end) {
             at = advance(s, at) ? s->nodes[0].next : at->next;
             continue;
         }
         at = back_up(s);
-        if (at == NULL) {
+        if (at == nullptr) {
             return CHECK_BAD;
         }
         at = at->next;

@@ -126,7 +126,7 @@ void history_write(struct history *h, const struct raft_store_batch *b)
     for (size_t i = 0; i < b->n_entries; i++) {
         history_append(h, &b->entries[i]);
     }
-    if (b->hard_state != NULL) {
+    if (b->hard_state != nullptr) {
         h->hard_state = *b->hard_state;
     }
 }

@@ -167,11 +167,11 @@ void oracle_configures(struct oracle *o, const struct history *log,
     size_t n = o->configs.n;
     const char *wrong = configs_record(&o->configs, log, e);
 
-    if (wrong != NULL) {
+    if (wrong != nullptr) {
         oracle_fail(o, "%s, entry %" PRIu64, wrong, e->index);
     }
     before = configs_at(&o->configs, log, e->index - 1);
-    if (o->configs.n > n && before != NULL && before->index > commit &&
+    if (o->configs.n > n && before != nullptr && before->index > commit &&
         !history_holds(&o->committed, before->index, &before->entry)) {
         oracle_fail(o,
                     "C1: the members change at %" PRIu64
@@ -190,9 +190,9 @@ void oracle_uses_config(struct oracle *o, raft_id id, const struct history *log,
         oracle_fail(o,
                     "C2: %" PRIu64 " does not go by the configuration that "
                     "its log holds at %" PRIu64,
-                    id, s == NULL ? 0 : s->index);
+                    id, s == nullptr ? 0 : s->index);
     }
-    o->used_config[id - 1] = s == NULL ? nothing : *s;
+    o->used_config[id - 1] = s == nullptr ? nothing : *s;
 }
 
 void oracle_configuration_at(struct oracle *o, raft_id id, raft_index index,
@@ -213,7 +213,7 @@ void oracle_removed(struct oracle *o, raft_id id)
     const struct seen_config *s =
         configs_at(&o->configs, &o->committed, o->committed.last);
 
-    if (s == NULL || seen_config_names(s, id)) {
+    if (s == nullptr || seen_config_names(s, id)) {
         oracle_fail(o, "C11: %" PRIu64 " believes that it was removed", id);
     }
 }
@@ -229,7 +229,7 @@ void oracle_is_elected(struct oracle *o, raft_id id, raft_term term,
             ids |= UINT64_C(1) << (k + 1);
         }
     }
-    if (s == NULL || !seen_config_is_quorum(s, ids)) {
+    if (s == nullptr || !seen_config_is_quorum(s, ids)) {
         oracle_fail(o,
                     "O2: %" PRIu64 " leads term %" PRIu64
                     " without the votes of a quorum",
@@ -304,16 +304,16 @@ static bool quorum_holds(const struct oracle *o, raft_id id, raft_index index,
     const struct seen_config *s = configs_at(&o->configs, log, log->last);
     const struct seen_config *used_config = &o->used_config[id - 1];
 
-    if (s != NULL && used_config->index > s->index &&
+    if (s != nullptr && used_config->index > s->index &&
         seen_config_is_quorum(used_config, ids)) {
         return true;
     }
-    while (s != NULL && !seen_config_is_quorum(s, ids)) {
+    while (s != nullptr && !seen_config_is_quorum(s, ids)) {
         s = used_config->index == 0 || s->index <= used_config->index
-                ? NULL
+                ? nullptr
                 : configs_at(&o->configs, log, s->index - 1);
     }
-    return s != NULL;
+    return s != nullptr;
 }
 
 void oracle_commits(struct oracle *o, raft_id id, raft_term term,

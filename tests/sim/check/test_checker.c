@@ -174,5 +174,5 @@ TEST(search_stops_at_its_limit)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -281,7 +281,7 @@ static const struct model_outcome *outcome_of(struct process *p,
         c->ops[c->attempts[attempt].op].executed != 0) {
         index = c->ops[c->attempts[attempt].op].executed;
     }
-    return index != 0 ? &c->model.outcomes[index] : NULL;
+    return index != 0 ? &c->model.outcomes[index] : nullptr;
 }
 
 static void mismatch(struct process *p, const struct op *op, const char *what,
@@ -308,10 +308,10 @@ static void read_txn(struct process *p, uint64_t attempt, const struct op *op,
     uint64_t expected = 0;
     int64_t revision;
 
-    ASSERT(rs != NULL);
+    ASSERT(rs != nullptr);
     revision = rs->header->revision;
     a->revision = revision;
-    if (m != NULL) {
+    if (m != nullptr) {
         a->changed = m->revision > m[-1].revision;
         expected = m->answer;
         if (m->status != ST_OK || m->revision != revision) {
@@ -353,7 +353,7 @@ static void read_grant(struct process *p, const struct op *op,
         a->revision = lock->header->revision;
         memcpy(key, lock->key.data, lock->key.len);
         pair = model_at(&p->cluster->model, key, a->revision);
-        a->token = pair != NULL ? pair->create_revision : 0;
+        a->token = pair != nullptr ? pair->create_revision : 0;
         break;
     case ELECTIONS_ETCD:
         leader = v3electionpb__campaign_response__unpack(&arena->allocator,
@@ -373,7 +373,7 @@ static void check_token(struct process *p, uint64_t attempt,
 {
     const struct model_outcome *m = outcome_of(p, attempt);
 
-    if (op->queue_only && (m == NULL || m->token != a->token)) {
+    if (op->queue_only && (m == nullptr || m->token != a->token)) {
         mismatch(p, op, "token", a->revision);
     }
 }
@@ -389,7 +389,7 @@ static void read_proclaim(struct process *p, uint64_t attempt,
     a->revision =
         v3electionpb__proclaim_response__unpack(&arena->allocator, size, reply)
             ->header->revision;
-    if (m == NULL || m->revision != a->revision) {
+    if (m == nullptr || m->revision != a->revision) {
         mismatch(p, op, "revision", a->revision);
     } else {
         elections_check_proclaim(p->cluster, op, a->revision, true);
@@ -499,16 +499,16 @@ static void check_error(struct process *p, uint64_t attempt,
         elections_check_vacancy(p->cluster, op->key, op->floor);
         return;
     }
-    if (st == ST_ELECTION_NOT_LEADER && m != NULL) {
+    if (st == ST_ELECTION_NOT_LEADER && m != nullptr) {
         elections_check_proclaim(p->cluster, op, m->revision, false);
         return;
     }
-    if (op->kind == OP_TXN && m == NULL) { /* it only reads */
+    if (op->kind == OP_TXN && m == nullptr) { /* it only reads */
         if (st != ST_FUTURE_REVISION &&    /* this member may lag */
             !may_result_in(p->cluster, op, st)) {
             wrong_status(p, op, st);
         }
-    } else if (op->kind != OP_ACQUIRE && (m == NULL || m->status != st)) {
+    } else if (op->kind != OP_ACQUIRE && (m == nullptr || m->status != st)) {
         wrong_status(p, op, st);
     }
 }

@@ -119,8 +119,8 @@ struct op_answer counter_check_read(struct process *p, const struct op *op,
     int64_t revision = rs->header->revision;
     const struct model_pair *pair = model_at(&c->model, COUNTER, revision);
 
-    if (revision < op->floor || rs->n_kvs != (pair != NULL) ||
-        (pair != NULL && !model_is_pair(pair, rs->kvs[0]))) {
+    if (revision < op->floor || rs->n_kvs != (pair != nullptr) ||
+        (pair != nullptr && !model_is_pair(pair, rs->kvs[0]))) {
         oracle_fail(&c->oracle,
                     "E5: n%" PRIu64 " responds with revision %" PRId64
                     " to a read that needs %" PRId64 ", or with another pair",

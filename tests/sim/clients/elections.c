@@ -54,7 +54,7 @@ static void begin_hold_period(struct cluster *c, size_t lock, int64_t token)
         e->hold_periods = raft_mem_realloc(e->hold_periods, e->capacity,
                                            sizeof *e->hold_periods);
     }
-    ASSERT(e->hold_periods != NULL);
+    ASSERT(e->hold_periods != nullptr);
     e->hold_periods[e->n++] = (struct hold_period){.lock = lock,
                                                    .token = token,
                                                    .first = c->model.index,
@@ -94,12 +94,12 @@ static const struct hold_period *find(const struct cluster *c, const char *name,
             return t;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static bool is_open_at(const struct hold_period *t, raft_index index)
 {
-    return t != NULL && t->first <= index && (t->last == 0 || t->last > index);
+    return t != nullptr && t->first <= index && (t->last == 0 || t->last > index);
 }
 
 static void check_holders(const struct process *p, size_t lock)
@@ -170,7 +170,7 @@ bool elections_is_broken(const struct cluster *c, const char *name,
 {
     const struct hold_period *t = find(c, name, token);
 
-    return t != NULL && t->broken;
+    return t != nullptr && t->broken;
 }
 
 void elections_check_grant(struct cluster *c, const struct process *p,
@@ -182,7 +182,7 @@ void elections_check_grant(struct cluster *c, const struct process *p,
     uint64_t late_us = fresh_ms * 1000 * 100 / (100 - o->drift_percent) +
                        2 * o->tick_us * 100 / (100 - o->drift_percent);
 
-    if (t == NULL) {
+    if (t == nullptr) {
         oracle_fail(&c->oracle,
                     "O10: n%" PRIu64 " grants %s with token %" PRId64
                     ", which never held it",
@@ -202,7 +202,7 @@ void elections_check_proclaim(struct cluster *c, const struct op *op,
                               int64_t revision, bool succeeded)
 {
     const struct model_pair *x = model_at(&c->model, op->key, revision);
-    bool leads = x != NULL && x->create_revision == op->token;
+    bool leads = x != nullptr && x->create_revision == op->token;
 
     if (succeeded != leads ||
         (succeeded &&

@@ -136,15 +136,15 @@ static void open_stream(struct cluster *c, unsigned client, unsigned slot)
 
 void engine_start(struct cluster *c, unsigned client)
 {
-    if (c->sessions[client].engine.stream == NULL) {
+    if (c->sessions[client].engine.stream == nullptr) {
         open_stream(c, client, cluster_draw_slot(c)->slot);
     }
 }
 
 static void leave(struct stream *s)
 {
-    engine_of(s)->stream = NULL;
-    if (s->client_call.call != NULL) {
+    engine_of(s)->stream = nullptr;
+    if (s->client_call.call != nullptr) {
         send_request(s, 0);
     }
 }
@@ -180,7 +180,7 @@ static void check_heartbeat(struct stream *s, const struct inbox_message *m,
         return;
     }
     missing = reports_missing(r, s->heartbeats[0], revision);
-    if (missing != NULL) {
+    if (missing != nullptr) {
         oracle_fail(&c->oracle,
                     "O10: Subscribe is at revision %" PRId64
                     ", and has not reported that %s was granted at %" PRId64
@@ -200,7 +200,7 @@ static void read_message(struct stream *s, const struct inbox_message *m)
     arena_init(&arena);
     rs = pawl__v1__subscribe_response__unpack(&arena.allocator, m->size,
                                               m->data);
-    ASSERT(rs != NULL);
+    ASSERT(rs != nullptr);
     TRACE(c,
           "c%u subscription: %zu reports, list %" PRId64 ", revision %" PRId64,
           s->client, rs->n_reports, rs->listed_revision, rs->header->revision);
@@ -220,7 +220,7 @@ void engine_wake(struct cluster *c, const struct event *e)
     struct inbox_message m;
 
     while (is_current(s) && inbox_take(&s->inbox, &m)) {
-        if (m.data == NULL || m.has_diverged) {
+        if (m.data == nullptr || m.has_diverged) {
             move_to_next_member(s);
         } else {
             read_message(s, &m);
@@ -297,7 +297,7 @@ bool engines_are_complete(const struct cluster *c)
     for (unsigned k = 0; k < c->options.n_clients; k++) {
         const struct engine *e = &c->sessions[k].engine;
 
-        if (e->stream != NULL && (e->reports.listed == 0 ||
+        if (e->stream != nullptr && (e->reports.listed == 0 ||
                                   reports_missing(&e->reports, now, now))) {
             return false;
         }
@@ -308,7 +308,7 @@ bool engines_are_complete(const struct cluster *c)
 void engines_end(struct cluster *c)
 {
     for (unsigned k = 0; k < c->options.n_clients; k++) {
-        if (c->sessions[k].engine.stream != NULL) {
+        if (c->sessions[k].engine.stream != nullptr) {
             leave(c->sessions[k].engine.stream);
         }
     }

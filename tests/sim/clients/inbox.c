@@ -78,7 +78,7 @@ static void drop_messages(struct inbox *in, size_t kept)
 void inbox_end(struct inbox *in)
 {
     drop_messages(in, (size_t)cluster_between(in->cluster, 0, in->n));
-    (void)add(in, 0, NULL); /* the end has no content */
+    (void)add(in, 0, nullptr); /* the end has no content */
 }
 
 bool inbox_take(struct inbox *in, struct inbox_message *m)
@@ -96,7 +96,7 @@ void inbox_clear(struct inbox *in)
 {
     drop_messages(in, 0);
     raft_mem_free(in->messages);
-    in->messages = NULL;
+    in->messages = nullptr;
     in->capacity = 0;
     in->was_full = false;
 }

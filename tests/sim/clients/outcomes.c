@@ -72,7 +72,7 @@ static bool has_effect(const struct cluster *c, const struct op *op,
     }
     (void)snprintf(key, sizeof key, "%s/%" PRIx64, op->key, m->lease);
     pair = model_at(&c->model, key, c->model.revision);
-    return pair != NULL && pair->create_revision == m->token;
+    return pair != nullptr && pair->create_revision == m->token;
 }
 
 static bool is_true(const struct cluster *c, const struct attempt *a,

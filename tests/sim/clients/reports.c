@@ -25,7 +25,7 @@ static struct block_key *find_token(const struct reports *r, int64_t token)
             return &r->keys[i - 1];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* Is the revision of a grant or a deletion at most `limit`? 0 is "not yet". */
@@ -41,8 +41,8 @@ static bool is_new_key(const struct reports *r, const struct model_pair *p)
     const char *slash = strrchr(p->key, '/');
 
     return !p->deleted && p->create_revision == p->mod_revision &&
-           p->lease >> BLOCK_SHIFT == r->block && slash != NULL &&
-           strtoll(slash + 1, NULL, 16) == p->lease;
+           p->lease >> BLOCK_SHIFT == r->block && slash != nullptr &&
+           strtoll(slash + 1, nullptr, 16) == p->lease;
 }
 
 static void record_change(struct reports *r, const struct model_pair *p)
@@ -76,9 +76,9 @@ static void record_holders(struct reports *r, const struct model_lock *l,
         const struct model_pair *p = &l->holders[i];
         struct block_key *k = p->lease >> BLOCK_SHIFT == r->block
                                   ? find_token(r, p->create_revision)
-                                  : NULL;
+                                  : nullptr;
 
-        if (k != NULL && k->granted == 0) {
+        if (k != nullptr && k->granted == 0) {
             k->granted = revision;
         }
     }
@@ -114,7 +114,7 @@ static enum report report_of(const Pawl__V1__LockReport *x)
 static const char *find_error(const struct block_key *k,
                               const Pawl__V1__LockReport *x, int64_t revision)
 {
-    if (k == NULL || k->lease != x->lease || k->token > revision) {
+    if (k == nullptr || k->lease != x->lease || k->token > revision) {
         return "the block has no such key";
     }
     if (report_of(x) < k->report) {
@@ -126,13 +126,13 @@ static const char *find_error(const struct block_key *k,
     if (x->ended) {
         struct slice reason = slice_of_text(k->is_broken ? BREAK_REASON : "");
 
-        return slice_equal(slice_of(x->reason), reason) ? NULL
+        return slice_equal(slice_of(x->reason), reason) ? nullptr
                                                         : "the reason is wrong";
     }
     if (x->holds != is_reached(k->granted, revision)) {
         return x->holds ? "it waits" : "it holds the lock";
     }
-    return NULL;
+    return nullptr;
 }
 
 static void check_report(struct cluster *c, struct reports *r,
@@ -141,7 +141,7 @@ static void check_report(struct cluster *c, struct reports *r,
     struct block_key *k = find_token(r, x->token);
     const char *error = find_error(k, x, revision);
 
-    if (error != NULL) {
+    if (error != nullptr) {
         oracle_fail(&c->oracle,
                     "O10: Subscribe reports token %" PRId64 " of lease %" PRIx64
                     " at revision %" PRId64 " with holds %d, ended %d, but %s",
@@ -204,7 +204,7 @@ enum report reports_find(const struct reports *r, int64_t token)
 {
     const struct block_key *k = find_token(r, token);
 
-    return k != NULL ? k->report : REPORT_NONE;
+    return k != nullptr ? k->report : REPORT_NONE;
 }
 
 const struct block_key *reports_missing(const struct reports *r, int64_t due,
@@ -224,5 +224,5 @@ const struct block_key *reports_missing(const struct reports *r, int64_t due,
             return k;
         }
     }
-    return NULL;
+    return nullptr;
 }

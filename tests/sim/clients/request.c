@@ -48,7 +48,7 @@ static struct request *request_new(struct process *p, uint64_t attempt)
     rq->attempt = attempt;
     rq->arrived_us = cluster_now(p->cluster);
     rq->next = p->requests;
-    if (p->requests != NULL) {
+    if (p->requests != nullptr) {
         p->requests->previous = rq;
     }
     p->requests = rq;
@@ -57,12 +57,12 @@ static struct request *request_new(struct process *p, uint64_t attempt)
 
 static void request_free(struct request *rq)
 {
-    if (rq->previous != NULL) {
+    if (rq->previous != nullptr) {
         rq->previous->next = rq->next;
     } else {
         rq->process->requests = rq->next;
     }
-    if (rq->next != NULL) {
+    if (rq->next != nullptr) {
         rq->next->previous = rq->previous;
     }
     buffer_release(&rq->packed);
@@ -84,7 +84,7 @@ static void answer(struct request *rq, const struct op_answer *a)
 
 static uint64_t value_of(const Mvccpb__KeyValue *kv)
 {
-    return kv != NULL ? model_value(kv->value.data, kv->value.len) : 0;
+    return kv != nullptr ? model_value(kv->value.data, kv->value.len) : 0;
 }
 
 static void check_outcome(const struct request *rq, enum status st,
@@ -129,12 +129,12 @@ static uint64_t previous_value(const struct request *rq,
 {
     const struct model_pair *m;
 
-    if (r->prev_kvs.rq == NULL) {
+    if (r->prev_kvs.rq == nullptr) {
         return value_of(pair);
     }
     m = model_at(&rq->process->cluster->model, op_of(rq)->key,
                  r->prev_kvs.revision);
-    return m != NULL ? m->value : 0;
+    return m != nullptr ? m->value : 0;
 }
 
 static void take_outcome(const struct request *rq, const struct apply_result *r,
@@ -155,7 +155,7 @@ static void take_outcome(const struct request *rq, const struct apply_result *r,
         a->value = previous_value(rq, r,
                                   r->delete_range.n_prev_kvs > 0
                                       ? r->delete_range.prev_kvs[0]
-                                      : NULL);
+                                      : nullptr);
         break;
     case OP_GRANT:
         a->ttl_s = r->lease_grant.ttl;
@@ -171,7 +171,7 @@ static struct op_answer answer_of(const struct request *rq, enum status st,
 {
     struct op_answer a = {.status = st};
 
-    if (result != NULL) {
+    if (result != nullptr) {
         check_outcome(rq, st, result);
         take_outcome(rq, result, &a);
     } else {
@@ -354,8 +354,8 @@ static struct op_answer check_range(struct process *p, const struct op *op,
         const struct model_pair *m = model_at(&c->model, op->key, revision);
 
         a.value = rs->n_kvs > 0 ? value_of(rs->kvs[0]) : 0;
-        n = m != NULL;
-        expected = m == NULL ? 0
+        n = m != nullptr;
+        expected = m == nullptr ? 0
                              : model_mix(0,
                                          (struct slice){(const uint8_t *)m->key,
                                                         strlen(m->key)},
@@ -414,7 +414,7 @@ static void on_step(void *context, enum status st, bool is_done)
                 etcdserverpb__range_response__unpack(
                     &rq->arena.allocator, rq->packed.size, rq->packed.data);
 
-            ASSERT(rs != NULL);
+            ASSERT(rs != nullptr);
             observe_response(rq->process);
             a = check_range(rq->process, op_of(rq), rs, revision);
         }
@@ -581,10 +581,10 @@ void request_close(struct process *p, uint64_t attempt)
 {
     struct request *rq = p->requests;
 
-    while (rq != NULL && rq->attempt != attempt) {
+    while (rq != nullptr && rq->attempt != attempt) {
         rq = rq->next;
     }
-    if (rq == NULL) {
+    if (rq == nullptr) {
         return;
     }
     minority_check(p, attempt, rq->arrived_us);
@@ -611,7 +611,7 @@ void request_close(struct process *p, uint64_t attempt)
 
 void requests_stop_cursors(struct process *p)
 {
-    for (struct request *rq = p->requests, *next; rq != NULL; rq = next) {
+    for (struct request *rq = p->requests, *next; rq != nullptr; rq = next) {
         next = rq->next;
         if (rq->state == FETCHING) {
             on_step(rq, ST_STOPPED, false);
@@ -621,7 +621,7 @@ void requests_stop_cursors(struct process *p)
 
 void requests_drop(struct process *p)
 {
-    while (p->requests != NULL) {
+    while (p->requests != nullptr) {
         request_free(p->requests);
     }
 }

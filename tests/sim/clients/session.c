@@ -900,7 +900,7 @@ static void check_gone(struct cluster *c, const struct op *op)
 {
     const struct lease_record *r = record_of(c, op->lease);
 
-    if (!has_one_diverged(c) && model_lease(&c->model, op->lease) != NULL &&
+    if (!has_one_diverged(c) && model_lease(&c->model, op->lease) != nullptr &&
         op->begin_us >= r->granted_us &&
         cluster_now(c) < r->renewed_us + shortest_us(c, r->ttl_s)) {
         oracle_fail(&c->oracle,

@@ -228,7 +228,7 @@ txn_request *txn_build(const struct cluster *c, const struct op *op,
 
 static uint64_t value_of(const Mvccpb__KeyValue *kv)
 {
-    return kv != NULL ? model_value(kv->value.data, kv->value.len) : 0;
+    return kv != nullptr ? model_value(kv->value.data, kv->value.len) : 0;
 }
 
 static struct txn_part *part_new(struct cluster *c, uint64_t attempt,
@@ -353,7 +353,7 @@ void txn_record_parts(struct cluster *c, uint64_t attempt,
                       const txn_request *rq,
                       const Etcdserverpb__TxnResponse *rs)
 {
-    if (rs != NULL) {
+    if (rs != nullptr) {
         record_outcome(c, attempt, rq, rs);
     } else {
         record_possible(c, attempt, rq);

@@ -60,7 +60,7 @@ static const struct model_pair *next_change(const struct cluster *c,
     while (w->at < c->model.n_past && !is_wanted(w, &c->model.past[w->at])) {
         w->at++;
     }
-    return w->at < c->model.n_past ? &c->model.past[w->at] : NULL;
+    return w->at < c->model.n_past ? &c->model.past[w->at] : nullptr;
 }
 
 /* ---- events -------------------------------------------------------------- */
@@ -76,14 +76,14 @@ static bool has_previous(const struct cluster *c, const Mvccpb__Event *e)
     const struct model_pair *p;
 
     if (e->kv->create_revision == e->kv->mod_revision) {
-        return e->prev_kv == NULL; /* WAT20 */
+        return e->prev_kv == nullptr; /* WAT20 */
     }
     memcpy(key, e->kv->key.data, e->kv->key.len);
     p = model_at(&c->model, key, before);
-    if (e->prev_kv == NULL) {
-        return p == NULL || before < c->model.compacted;
+    if (e->prev_kv == nullptr) {
+        return p == nullptr || before < c->model.compacted;
     }
-    return p != NULL && model_is_pair(p, e->prev_kv);
+    return p != nullptr && model_is_pair(p, e->prev_kv);
 }
 
 static void check_event(struct cluster *c, struct watch *w,
@@ -92,18 +92,18 @@ static void check_event(struct cluster *c, struct watch *w,
     const struct model_pair *p = next_change(c, w);
     bool deleted = e->type == MVCCPB__EVENT__EVENT_TYPE__DELETE;
 
-    if (p == NULL || p->deleted != deleted || !model_is_pair(p, e->kv)) {
+    if (p == nullptr || p->deleted != deleted || !model_is_pair(p, e->kv)) {
         oracle_fail(&c->oracle,
                     "O9: a watch of %s from revision %" PRId64
                     " receives %.*s of revision %" PRId64
                     ", the next event is %s of %" PRId64,
                     w->key, w->next, (int)e->kv->key.len,
                     (const char *)e->kv->key.data, e->kv->mod_revision,
-                    p != NULL ? p->key : "none",
-                    p != NULL ? p->mod_revision : 0);
+                    p != nullptr ? p->key : "none",
+                    p != nullptr ? p->mod_revision : 0);
         return;
     }
-    if (w->prev_kv ? !has_previous(c, e) : e->prev_kv != NULL) {
+    if (w->prev_kv ? !has_previous(c, e) : e->prev_kv != nullptr) {
         oracle_fail(&c->oracle,
                     "O9: an event of %s at revision %" PRId64
                     " has a wrong previous pair",
@@ -148,7 +148,7 @@ void watch_check_events(struct cluster *c, struct watch *w,
         return;
     }
     p = next_change(c, w);
-    if (p != NULL && p->mod_revision == last) {
+    if (p != nullptr && p->mod_revision == last) {
         oracle_fail(&c->oracle,
                     "O9: the events of revision %" PRId64
                     " are in two responses",
@@ -163,12 +163,12 @@ void watch_check_progress(struct cluster *c, struct watch *w, int64_t revision)
 {
     const struct model_pair *p = next_change(c, w);
 
-    if (w->is_joining || (p != NULL && p->mod_revision <= revision) ||
+    if (w->is_joining || (p != nullptr && p->mod_revision <= revision) ||
         revision > c->model.revision) {
         oracle_fail(&c->oracle,
                     "O9: progress %" PRId64 " of a watch of %s, which has not "
                     "received revision %" PRId64,
-                    revision, w->key, p != NULL ? p->mod_revision : 0);
+                    revision, w->key, p != nullptr ? p->mod_revision : 0);
     }
     if (w->next <= revision) {
         w->next = revision + 1;
@@ -192,5 +192,5 @@ void watch_check_compacted(struct cluster *c, struct watch *w,
 
 bool watch_is_complete(const struct cluster *c, struct watch *w)
 {
-    return w->state == WATCH_RUNNING && next_change(c, w) == NULL;
+    return w->state == WATCH_RUNNING && next_change(c, w) == nullptr;
 }

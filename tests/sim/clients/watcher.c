@@ -76,18 +76,18 @@ static struct watch *find(struct watcher *w, int64_t id)
             return x;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static struct watch *first_asked(struct watcher *w)
 {
-    struct watch *first = NULL;
+    struct watch *first = nullptr;
 
     for (size_t i = 0; i < w->n_watches; i++) {
         struct watch *x = &w->watches[i];
 
         if (x->state == WATCH_ASKED &&
-            (first == NULL || x->order < first->order)) {
+            (first == nullptr || x->order < first->order)) {
             first = x;
         }
     }
@@ -98,7 +98,7 @@ static void on_created(struct watcher *w, const Etcdserverpb__WatchResponse *rs)
 {
     struct watch *x = first_asked(w);
 
-    if (x == NULL || rs->canceled || find(w, rs->watch_id) != NULL ||
+    if (x == nullptr || rs->canceled || find(w, rs->watch_id) != nullptr ||
         (x->chosen_id != 0 && x->chosen_id != rs->watch_id)) {
         oracle_fail(&w->cluster->oracle,
                     "H9: a watch is created with id %" PRId64 " (%s)",
@@ -166,9 +166,9 @@ static void on_response(struct watcher *w,
     if (rs->created) {
         on_created(w, rs);
     } else if (rs->n_events == 0 &&
-               (rs->watch_id == -1 || (x != NULL && !rs->canceled))) {
+               (rs->watch_id == -1 || (x != nullptr && !rs->canceled))) {
         on_progress(w, rs, behind_us);
-    } else if (x == NULL) {
+    } else if (x == nullptr) {
         oracle_fail(&w->cluster->oracle,
                     "H9: a response for watch %" PRId64
                     ", which does not exist",
@@ -215,12 +215,12 @@ static void take_message(struct watcher *w, const struct inbox_message *m)
     if (w->n_watches > 0) {
         rs = etcdserverpb__watch_response__unpack(&arena.allocator, m->size,
                                                   m->data);
-        ASSERT(rs != NULL);
+        ASSERT(rs != nullptr);
         on_response(w, rs, m->behind_us);
     } else {
         leader = v3electionpb__leader_response__unpack(&arena.allocator,
                                                        m->size, m->data);
-        ASSERT(leader != NULL);
+        ASSERT(leader != nullptr);
         elections_check_observed(w->cluster, &w->observed, leader);
     }
     arena_release(&arena);
@@ -228,7 +228,7 @@ static void take_message(struct watcher *w, const struct inbox_message *m)
 
 static void read_message(struct watcher *w, const struct inbox_message *m)
 {
-    if (m->data == NULL) {
+    if (m->data == nullptr) {
         stream_ended(w);
     } else if (w->state == WATCHER_OPEN && !w->member_has_diverged) {
         take_message(w, m);
@@ -401,18 +401,18 @@ void watcher_request(struct process *p, uint64_t number)
         calls_cancel(&w->client_call);
         stream_ended(w);
     }
-    for (size_t i = 0; i < w->n_watches && w->client_call.call != NULL; i++) {
+    for (size_t i = 0; i < w->n_watches && w->client_call.call != nullptr; i++) {
         if (w->watches[i].state == WATCH_NEW) {
             create(w, &w->watches[i]);
         } else if (w->watches[i].state == WATCH_CANCEL) {
             cancel(w, &w->watches[i]);
         }
     }
-    if (w->client_call.call != NULL && w->wants_progress) {
+    if (w->client_call.call != nullptr && w->wants_progress) {
         w->wants_progress = false;
         ask_for_progress(w);
     }
-    if (w->client_call.call != NULL && has_emptied_inbox(w)) {
+    if (w->client_call.call != nullptr && has_emptied_inbox(w)) {
         w->inbox.was_full = false;
         calls_has_read_all(&w->client_call);
     }
@@ -464,7 +464,7 @@ void watchers_distrust(struct cluster *c, const struct process *p)
     for (size_t i = 0; i < c->n_watchers; i++) {
         struct watcher *w = &c->watchers[i];
 
-        if (w->client_call.call != NULL && w->slot == p->slot) {
+        if (w->client_call.call != nullptr && w->slot == p->slot) {
             w->member_has_diverged = true;
             wake_later(w, 0, WAKE_TO_READ);
         }

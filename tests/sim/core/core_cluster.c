@@ -110,7 +110,7 @@ static struct client *client_of(struct core_cluster *cl, uint64_t operation)
             return &cl->clients[k];
         }
     }
-    return NULL; /* it gave up waiting */
+    return nullptr; /* it gave up waiting */
 }
 
 static void end_operation(struct core_cluster *cl, struct client *c)
@@ -129,7 +129,7 @@ void core_respond(struct core_cluster *cl, uint64_t operation,
         oracle_reject(&cl->oracle, operation);
         cl->stats.rejected++;
     }
-    if (c == NULL) {
+    if (c == nullptr) {
         return;
     }
     if (answer == ANSWER_OK) {
@@ -254,7 +254,7 @@ static void handle_node_event(struct core_cluster *cl, struct event *e)
         return;
     }
     if (is_postponed(cl, n, e)) {
-        e->message = NULL; /* the member owns the message now */
+        e->message = nullptr; /* the member owns the message now */
         return;
     }
     deliver(cl, n, e);
@@ -300,7 +300,7 @@ static bool more_arrives(const struct core_cluster *cl)
 {
     const struct event *next = events_next(&cl->events);
 
-    return cl->options.batches_input && next != NULL &&
+    return cl->options.batches_input && next != nullptr &&
            next->at_us == cl->events.now_us &&
            next->target == (unsigned)cl->busy->id - 1 &&
            next->kind <= EVENT_REQUEST;
@@ -310,13 +310,13 @@ static void work(struct core_cluster *cl)
 {
     struct replica *n = cl->busy;
 
-    if (n == NULL || cl->oracle.failed) {
+    if (n == nullptr || cl->oracle.failed) {
         return;
     }
     if (!replica_is_up(n)) {
-        cl->busy = NULL;
+        cl->busy = nullptr;
     } else if (!more_arrives(cl)) {
-        cl->busy = NULL;
+        cl->busy = nullptr;
         replica_work(cl, n);
     }
 }
@@ -327,7 +327,7 @@ void core_run_until(struct core_cluster *cl, uint64_t end_us,
     struct event e;
 
     while (!cl->oracle.failed && cl->events.now_us < end_us &&
-           (done == NULL || !done(cl)) && events_take(&cl->events, &e)) {
+           (done == nullptr || !done(cl)) && events_take(&cl->events, &e)) {
         handle(cl, &e);
         work(cl);
         cl->stats.events++;
@@ -353,7 +353,7 @@ bool core_run(struct core_cluster *cl)
     if (cl->options.change_every_us > 0) {
         core_schedule(cl, EVENT_CHANGE, 0, cl->options.change_every_us, 0);
     }
-    core_run_until(cl, cl->options.length_us, NULL);
+    core_run_until(cl, cl->options.length_us, nullptr);
     if (!cl->oracle.failed) {
         core_check_liveness(cl);
     }
@@ -376,7 +376,7 @@ struct core_cluster *core_new(const struct run_options *o)
     cl->options = *o;
     rng_init(&cl->rng, ~o->seed);
     (void)sqlite3_test_control(SQLITE_TESTCTRL_PRNG_SEED, (int)o->seed | 1,
-                               NULL);
+                               nullptr);
     net_init(&cl->net, rng_next(&cl->rng), o->n_slots, &o->net);
     oracle_init(&cl->oracle, o->n_slots);
     for (unsigned i = 0; i < o->n_slots; i++) {

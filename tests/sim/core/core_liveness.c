@@ -81,10 +81,10 @@ static raft_term term_received(const struct oracle *o, const struct replica *n,
                                raft_index i)
 {
     const struct raft_entry *e =
-        replica_is_up(n) ? raft_entry_at(n->raft, i) : NULL;
+        replica_is_up(n) ? raft_entry_at(n->raft, i) : nullptr;
     const struct history *h = &n->submitted;
 
-    if (e != NULL) {
+    if (e != nullptr) {
         return e->term;
     }
     /* Otherwise i is the end of a snapshot, which replaced a committed log. */
@@ -102,7 +102,7 @@ static bool has_received(const struct oracle *o, const struct replica *n,
 static const struct seen_config *config_received(const struct oracle *o,
                                                  const struct replica *n)
 {
-    const struct seen_config *newest = NULL;
+    const struct seen_config *newest = nullptr;
 
     for (size_t i = 0; i < o->configs.n; i++) { /* by index, rising */
         const struct seen_config *s = &o->configs.items[i];
@@ -129,17 +129,17 @@ static bool has_newer_log(const struct core_cluster *cl,
  */
 static bool one_can_win(const struct core_cluster *cl, uint64_t ids)
 {
-    const struct replica *best = NULL;
+    const struct replica *best = nullptr;
     const struct seen_config *own;
 
     for (unsigned k = 0; k < cl->options.n_slots; k++) {
         if (((ids >> (k + 1)) & 1) &&
-            (best == NULL || has_newer_log(cl, &cl->nodes[k], best))) {
+            (best == nullptr || has_newer_log(cl, &cl->nodes[k], best))) {
             best = &cl->nodes[k];
         }
     }
-    own = best != NULL ? config_received(&cl->oracle, best) : NULL;
-    return own != NULL && seen_config_votes(own, best->id);
+    own = best != nullptr ? config_received(&cl->oracle, best) : nullptr;
+    return own != nullptr && seen_config_votes(own, best->id);
 }
 
 /*
@@ -179,7 +179,7 @@ static bool has_unseen_config(const struct core_cluster *cl)
         for (raft_index i = n->submitted.last + 1; i <= last_received(n); i++) {
             const struct raft_entry *e = raft_entry_at(n->raft, i);
 
-            if (e != NULL && e->type == RAFT_ENTRY_CONFIG) {
+            if (e != nullptr && e->type == RAFT_ENTRY_CONFIG) {
                 return true;
             }
         }
@@ -223,9 +223,9 @@ static const struct seen_config *settled_config(const struct core_cluster *cl)
     for (unsigned i = 0; i < cl->options.n_slots; i++) {
         const struct replica *n = &cl->nodes[i];
 
-        if (s == NULL || seen_config_is_joint(s) ||
+        if (s == nullptr || seen_config_is_joint(s) ||
             (replica_is_up(n) && config_received(o, n) != s)) {
-            return NULL;
+            return nullptr;
         }
     }
     return s;
@@ -272,7 +272,7 @@ static bool restore_some_links(struct core_cluster *cl)
     unsigned list[NODES_MAX], n;
     char text[160];
 
-    if (s == NULL || cl->options.no_check_quorum || cl->options.no_pre_vote) {
+    if (s == nullptr || cl->options.no_check_quorum || cl->options.no_pre_vote) {
         return false; /* A13 needs pre-vote and check quorum */
     }
     n = list_voters(cl, s, list);
@@ -381,5 +381,5 @@ void core_check_liveness(struct core_cluster *cl)
     core_run_until(cl,
                    core_now(cl) + 2 * cl->options.raft.election_ticks *
                                       cl->options.tick_us,
-                   NULL);
+                   nullptr);
 }

@@ -22,10 +22,10 @@ static uint64_t named(const struct core_cluster *cl, bool any)
         const struct seen_config *s =
             configs_at(&o->configs, &o->committed, upto);
 
-        for (unsigned i = 0; s != NULL && i < s->n; i++) {
+        for (unsigned i = 0; s != nullptr && i < s->n; i++) {
             ids |= UINT64_C(1) << s->servers[i].id;
         }
-        if (!any || s == NULL || s->index <= 1) {
+        if (!any || s == nullptr || s->index <= 1) {
             return ids;
         }
         upto = s->index - 1;
@@ -49,7 +49,7 @@ static struct replica *find_leader(struct core_cluster *cl)
             return n;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static const struct raft_server *server_of(const struct raft_configuration *c,
@@ -60,7 +60,7 @@ static const struct raft_server *server_of(const struct raft_configuration *c,
             return &c->servers[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static void draw_target(struct core_cluster *cl, const struct replica *leader,
@@ -73,11 +73,11 @@ static void draw_target(struct core_cluster *cl, const struct replica *leader,
     target->n_servers = 0;
     for (raft_id id = 1; id <= cl->options.n_slots; id++) {
         const struct raft_server *s = server_of(now, id);
-        struct raft_server next = {id, s == NULL ? RAFT_LEARNER : s->role};
-        bool is_in = s != NULL;
+        struct raft_server next = {id, s == nullptr ? RAFT_LEARNER : s->role};
+        bool is_in = s != nullptr;
 
         if (core_between(cl, 0, 99) < much) {
-            is_in = core_between(cl, 0, 99) < (s == NULL ? 50 : 85);
+            is_in = core_between(cl, 0, 99) < (s == nullptr ? 50 : 85);
             next.role =
                 core_between(cl, 0, 99) < 70 ? RAFT_VOTER : RAFT_LEARNER;
         }
@@ -123,7 +123,7 @@ void core_change_members(struct core_cluster *cl)
 
     core_schedule(cl, EVENT_CHANGE, 0,
                   core_between(cl, 1, cl->options.change_every_us), 0);
-    if (leader == NULL) {
+    if (leader == nullptr) {
         return;
     }
     draw_target(cl, leader, &target);

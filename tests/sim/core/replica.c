@@ -38,7 +38,7 @@ void replica_release(struct replica *n)
 
 bool replica_is_up(const struct replica *n)
 {
-    return n->raft != NULL;
+    return n->raft != nullptr;
 }
 
 /* ---- its clock ----------------------------------------------------------- */
@@ -171,9 +171,9 @@ static void forget_process(struct core_cluster *cl, struct replica *n)
 {
     replica_settle_state(cl, n);
     raft_free(n->raft);
-    n->raft = NULL;
+    n->raft = nullptr;
     raft_store_close(n->store);
-    n->store = NULL;
+    n->store = nullptr;
     n->n_jobs = n->n_running = 0;
     n->n_proposals = n->n_reads = 0;
     n->generation++;
@@ -233,11 +233,11 @@ static void begin_raft(struct core_cluster *cl, struct replica *n,
         .first_prev_index = c->first_prev_index,
         .first_prev_term = c->first_prev_term,
         .first_prev_checksum = c->first_prev_checksum,
-        .configuration = c->first_prev_index > 0 ? &c->configuration : NULL,
+        .configuration = c->first_prev_index > 0 ? &c->configuration : nullptr,
         .entries = c->entries,
         .n_entries = c->n_entries,
         .last_applied = n->saved.state.applied,
-        .snapshot = n->saved.is_copy ? &copy : NULL,
+        .snapshot = n->saved.is_copy ? &copy : nullptr,
     };
 
     if (n->saved.is_copy) {

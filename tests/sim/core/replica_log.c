@@ -26,7 +26,7 @@ static void write_history(struct core_cluster *cl, struct replica *n,
     const struct history *committed = &cl->oracle.committed;
     const struct raft_snapshot *s = b->restore;
 
-    if (s != NULL && (s->index > committed->last ||
+    if (s != nullptr && (s->index > committed->last ||
                       s->term != committed->entries[s->index].term)) {
         oracle_fail(&cl->oracle,
                     "D5: the log of %" PRIu64
@@ -35,7 +35,7 @@ static void write_history(struct core_cluster *cl, struct replica *n,
                     n->id, s->index, s->term);
         return;
     }
-    if (s != NULL) {
+    if (s != nullptr) {
         oracle_configuration_at(&cl->oracle, n->id, s->index,
                                 &s->configuration);
         history_restore(h, committed, s->index);
@@ -65,7 +65,7 @@ void replica_submit(struct core_cluster *cl, struct replica *n,
         .truncate_from = rd->truncate_from,
         .entries = rd->entries,
         .n_entries = rd->n_entries,
-        .hard_state = rd->hard_state_changed ? &job->hard_state : NULL};
+        .hard_state = rd->hard_state_changed ? &job->hard_state : nullptr};
     validate_raft_submit(cl->oracle.raft_spec, n->id, rd);
     write_history(cl, n, &n->submitted, &job->write);
     for (size_t i = 0; i < rd->n_entries && !cl->oracle.failed; i++) {
@@ -75,7 +75,7 @@ void replica_submit(struct core_cluster *cl, struct replica *n,
           "n%" PRIu64 " batch %" PRIu64 ": restored at %" PRIu64
           " truncated %" PRIu64 " add %zu to %" PRIu64 " term %" PRIu64
           " vote %" PRIu64,
-          n->id, rd->batch, rd->restore == NULL ? 0 : rd->restore->index,
+          n->id, rd->batch, rd->restore == nullptr ? 0 : rd->restore->index,
           rd->truncate_from, rd->n_entries, n->submitted.last,
           n->submitted.hard_state.term, n->submitted.hard_state.voted_for);
 }
@@ -182,7 +182,7 @@ enum raft_store_status replica_run_disk(struct core_cluster *cl,
 {
     /* The array of jobs may have been reallocated since they were queued. */
     for (size_t i = 0; i < n->n_running; i++) {
-        if (n->jobs[i].write.hard_state != NULL) {
+        if (n->jobs[i].write.hard_state != nullptr) {
             n->jobs[i].write.hard_state = &n->jobs[i].hard_state;
         }
     }

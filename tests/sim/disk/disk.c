@@ -53,14 +53,14 @@ static struct name *find_name(const struct disk *d, const char *text)
             return (struct name *)&d->names[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 struct file *disk_find_file(const struct disk *d, const char *name)
 {
     const struct name *n = find_name(d, name);
 
-    return n != NULL ? n->seen : NULL;
+    return n != nullptr ? n->seen : nullptr;
 }
 
 /* Find or create the name, which may have no file. */
@@ -68,9 +68,9 @@ static struct name *take_name(struct disk *d, const char *text)
 {
     struct name *n = find_name(d, text);
 
-    if (n == NULL) {
+    if (n == nullptr) {
         n = find_name(d, "");
-        ASSERT(n != NULL && strlen(text) < sizeof n->text);
+        ASSERT(n != nullptr && strlen(text) < sizeof n->text);
         memcpy(n->text, text, strlen(text) + 1);
     }
     return n;
@@ -103,7 +103,7 @@ static void set_names(struct disk *d, struct name *first, struct file *file,
 
     add_renaming(d, &r);
     first->seen = file;
-    if (second != NULL) {
+    if (second != nullptr) {
         second->seen = second_file;
     }
 }
@@ -112,7 +112,7 @@ static struct file *create_file(struct disk *d, const char *text)
 {
     struct name *n = take_name(d, text);
 
-    set_names(d, n, new_file(d), NULL, NULL);
+    set_names(d, n, new_file(d), nullptr, nullptr);
     n->seen->is_log = strcmp(text, "raft.db") == 0;
     return n->seen;
 }
@@ -122,7 +122,7 @@ static void add_change(struct file *f, size_t offset, const void *data,
 {
     struct change c = {.offset = offset, .size = size};
 
-    if (data != NULL) {
+    if (data != nullptr) {
         c.data = raft_mem_alloc(size, 1);
         memcpy(c.data, data, size);
     }
@@ -174,7 +174,7 @@ static void settle_change(struct disk *d, struct file *f,
 {
     size_t at = c->offset;
 
-    if (c->data == NULL) {
+    if (c->data == nullptr) {
         if (rng_below(&d->rng, 100) < chance.percent || chance.keeps_size) {
             disk_bytes_resize(&f->durable, c->size);
         }
@@ -217,7 +217,7 @@ static bool is_in_use(const struct disk *d, const struct file *f)
             return true;
         }
     }
-    return f->handles != NULL;
+    return f->handles != nullptr;
 }
 
 static void free_file(struct file *f)
@@ -236,7 +236,7 @@ static void free_unused(struct disk *d)
 {
     struct file **p = &d->files;
 
-    while (*p != NULL) {
+    while (*p != nullptr) {
         struct file *f = *p;
 
         if (is_in_use(d, f)) {
@@ -250,7 +250,7 @@ static void free_unused(struct disk *d)
 
 static void settle_names(const struct renaming *r)
 {
-    for (size_t i = 0; i < 2 && r->names[i] != NULL; i++) {
+    for (size_t i = 0; i < 2 && r->names[i] != nullptr; i++) {
         r->names[i]->durable = r->files[i];
     }
 }
@@ -259,14 +259,14 @@ static size_t length_of_directory(const char *name)
 {
     const char *slash = strrchr(name, '/');
 
-    return slash != NULL ? (size_t)(slash - name) : 0;
+    return slash != nullptr ? (size_t)(slash - name) : 0;
 }
 
 static bool is_in_same_directory(const struct name *n, const char *name)
 {
     size_t length = length_of_directory(name);
 
-    return n != NULL && length_of_directory(n->text) == length &&
+    return n != nullptr && length_of_directory(n->text) == length &&
            strncmp(n->text, name, length) == 0;
 }
 
@@ -317,7 +317,7 @@ static void cut_power(struct disk *d, bool lose_all)
         d->names[i].seen = d->names[i].durable;
     }
     free_unused(d);
-    for (struct file *f = d->files; f != NULL; f = f->next) {
+    for (struct file *f = d->files; f != nullptr; f = f->next) {
         settle_file(d, f,
                     (struct chance){lose_all ? 0 : draw_percent(d), false});
         bytes_copy(&f->seen, &f->durable);
@@ -346,8 +346,8 @@ uint64_t disk_free_bytes(const struct disk *d)
 {
     uint64_t used = d->ballast;
 
-    for (const struct file *f = d->files; f != NULL; f = f->next) {
-        bool is_there = f->handles != NULL;
+    for (const struct file *f = d->files; f != nullptr; f = f->next) {
+        bool is_there = f->handles != nullptr;
 
         for (size_t i = 0; !is_there && i < NAMES_MAX; i++) {
             is_there = d->names[i].seen == f;
@@ -395,14 +395,14 @@ static int shm_unmap(sqlite3_file *base, int delete)
     (void)delete; /* shared memory is not a file here */
     h->has_shm = false;
     h->shm_shared = h->shm_exclusive = 0;
-    for (const struct handle *o = h->file->handles; o != NULL; o = o->next) {
+    for (const struct handle *o = h->file->handles; o != nullptr; o = o->next) {
         if (o->has_shm) {
             return SQLITE_OK;
         }
     }
     for (size_t i = 0; i < SHM_REGIONS_MAX; i++) {
         raft_mem_free(h->file->shm[i]);
-        h->file->shm[i] = NULL;
+        h->file->shm[i] = nullptr;
     }
     return SQLITE_OK;
 }
@@ -419,7 +419,7 @@ static int file_close(sqlite3_file *base)
     }
     *p = h->next;
     h->disk->n_open--;
-    if (h->file->handles == NULL) {
+    if (h->file->handles == nullptr) {
         free_unused(h->disk); /* its name may be gone */
     }
     return SQLITE_OK;
@@ -489,7 +489,7 @@ static int file_truncate(sqlite3_file *base, sqlite3_int64 size)
 
     if (rc == SQLITE_OK) {
         disk_bytes_resize(&h->file->seen, (size_t)size);
-        add_change(h->file, 0, NULL, (size_t)size);
+        add_change(h->file, 0, nullptr, (size_t)size);
     }
     return rc;
 }
@@ -538,7 +538,7 @@ static int file_size(sqlite3_file *base, sqlite3_int64 *size)
  */
 static bool lock_conflicts(const struct handle *h, int lock)
 {
-    for (const struct handle *o = h->file->handles; o != NULL; o = o->next) {
+    for (const struct handle *o = h->file->handles; o != nullptr; o = o->next) {
         if (o == h) {
             continue;
         }
@@ -577,7 +577,7 @@ static int file_check_reserved(sqlite3_file *base, int *out)
     const struct handle *h = (const struct handle *)base;
 
     *out = 0;
-    for (const struct handle *o = h->file->handles; o != NULL; o = o->next) {
+    for (const struct handle *o = h->file->handles; o != nullptr; o = o->next) {
         *out |= o->lock >= SQLITE_LOCK_RESERVED;
     }
     return SQLITE_OK;
@@ -596,14 +596,14 @@ static int shm_map(sqlite3_file *base, int region, int size, int extend,
     struct handle *h = (struct handle *)base;
     struct file *f = h->file;
 
-    *out = NULL;
+    *out = nullptr;
     if (h->disk->stopped) {
         return SQLITE_IOERR_SHMMAP;
     }
     /* raft.db has one connection, which must not use shared memory (G1). */
     ASSERT(region < SHM_REGIONS_MAX && !f->is_log);
     h->has_shm = true;
-    if (f->shm[region] == NULL && extend) {
+    if (f->shm[region] == nullptr && extend) {
         f->shm[region] = raft_mem_alloc((size_t)size, 1);
     }
     *out = f->shm[region];
@@ -620,7 +620,7 @@ static int shm_lock(sqlite3_file *base, int offset, int n, int flags)
         h->shm_exclusive &= (uint8_t)~mask;
         return SQLITE_OK;
     }
-    for (const struct handle *o = h->file->handles; o != NULL; o = o->next) {
+    for (const struct handle *o = h->file->handles; o != nullptr; o = o->next) {
         if (o != h &&
             ((o->shm_exclusive & mask) ||
              ((flags & SQLITE_SHM_EXCLUSIVE) && (o->shm_shared & mask)))) {
@@ -696,11 +696,11 @@ static int vfs_open(sqlite3_vfs *vfs, const char *name, sqlite3_file *base,
     struct file *f = disk_find_file(d, name);
     int rc = fault_of(d, DISK_OPEN, 0, SQLITE_CANTOPEN);
 
-    h->base.pMethods = NULL;
+    h->base.pMethods = nullptr;
     if (rc != SQLITE_OK) {
         return rc;
     }
-    if (f == NULL) {
+    if (f == nullptr) {
         if (!(flags & SQLITE_OPEN_CREATE)) {
             return SQLITE_CANTOPEN;
         }
@@ -713,7 +713,7 @@ static int vfs_open(sqlite3_vfs *vfs, const char *name, sqlite3_file *base,
     h->next = f->handles;
     f->handles = h;
     d->n_open++;
-    if (out_flags != NULL) {
+    if (out_flags != nullptr) {
         *out_flags = flags;
     }
     return SQLITE_OK;
@@ -728,10 +728,10 @@ static int vfs_delete(sqlite3_vfs *vfs, const char *name, int sync_dir)
     if (rc != SQLITE_OK) {
         return rc;
     }
-    if (n == NULL || n->seen == NULL) {
+    if (n == nullptr || n->seen == nullptr) {
         return SQLITE_IOERR_DELETE_NOENT;
     }
-    set_names(d, n, NULL, NULL, NULL);
+    set_names(d, n, nullptr, nullptr, nullptr);
     if (sync_dir) {
         sync_directory(d, name);
     }
@@ -744,7 +744,7 @@ static int vfs_access(sqlite3_vfs *vfs, const char *name, int flags, int *out)
     const struct file *f = disk_find_file(d, name);
     int rc = fault_of(d, DISK_ACCESS, 0, SQLITE_IOERR_ACCESS);
 
-    *out = f != NULL;
+    *out = f != nullptr;
     if (flags == SQLITE_ACCESS_EXISTS && *out && f->seen.size == 0) {
         *out = 0; /* as in SQLite's own VFS, an empty file does not exist */
     }
@@ -820,12 +820,12 @@ struct disk *disk_new(uint64_t seed, size_t sector_size)
 
 void disk_free(struct disk *d)
 {
-    if (d == NULL) {
+    if (d == nullptr) {
         return;
     }
     ASSERT(d->n_open == 0);
     (void)sqlite3_vfs_unregister(&d->vfs); /* never fails */
-    while (d->files != NULL) {
+    while (d->files != nullptr) {
         struct file *f = d->files;
 
         d->files = f->next;
@@ -851,11 +851,11 @@ static struct file *counterpart_of(struct disk *copy, const struct disk *d,
 {
     struct file *counterpart = copy->files;
 
-    if (f == NULL) {
-        return NULL;
+    if (f == nullptr) {
+        return nullptr;
     }
     for (const struct file *g = d->files; g != f; g = g->next) {
-        ASSERT(g != NULL && counterpart != NULL); /* f is one of d's */
+        ASSERT(g != nullptr && counterpart != nullptr); /* f is one of d's */
         counterpart = counterpart->next;
     }
     return counterpart;
@@ -878,11 +878,11 @@ struct disk *disk_clone(const struct disk *d, uint64_t seed)
     struct file *to;
 
     ASSERT(d->n_open == 0);
-    for (const struct file *f = d->files; f != NULL; f = f->next) {
+    for (const struct file *f = d->files; f != nullptr; f = f->next) {
         (void)new_file(copy); /* this only adds it to the list */
     }
     to = copy->files;
-    for (const struct file *f = d->files; f != NULL; f = f->next) {
+    for (const struct file *f = d->files; f != nullptr; f = f->next) {
         clone_file(to, f);
         to = to->next;
     }
@@ -894,7 +894,7 @@ struct disk *disk_clone(const struct disk *d, uint64_t seed)
     for (size_t i = 0; i < d->n_renamings; i++) {
         struct renaming r = d->renamings[i];
 
-        for (size_t k = 0; k < 2 && r.names[k] != NULL; k++) {
+        for (size_t k = 0; k < 2 && r.names[k] != nullptr; k++) {
             r.names[k] = &copy->names[r.names[k] - d->names];
             r.files[k] = counterpart_of(copy, d, r.files[k]);
         }
@@ -912,10 +912,10 @@ int disk_rename(struct disk *d, const char *from, const char *to)
     if (rc != SQLITE_OK) {
         return rc;
     }
-    if (f == NULL) {
+    if (f == nullptr) {
         return SQLITE_CANTOPEN;
     }
-    set_names(d, take_name(d, from), NULL, take_name(d, to), f);
+    set_names(d, take_name(d, from), nullptr, take_name(d, to), f);
     return SQLITE_OK;
 }
 

@@ -52,29 +52,29 @@ static struct disk *disk_of(const char *path, const char **name)
 {
     const struct process *p = threads_current();
     const char *at = path + sizeof(PREFIX) - 1, *slash;
-    struct disk *found = NULL;
+    struct disk *found = nullptr;
 
-    if (path == NULL || strncmp(path, PREFIX, sizeof(PREFIX) - 1) != 0) {
-        return NULL;
+    if (path == nullptr || strncmp(path, PREFIX, sizeof(PREFIX) - 1) != 0) {
+        return nullptr;
     }
     /* This marker is outside the member directory, and is never written. */
-    if (strstr(at, "/" RESTORE_MARK) != NULL) {
-        return NULL;
+    if (strstr(at, "/" RESTORE_MARK) != nullptr) {
+        return nullptr;
     }
     slash = strchr(at, '/');
     for (size_t i = 0; i < MOUNTS_MAX; i++) {
         const struct mount *m = &mounts[i];
-        size_t length = slash != NULL ? (size_t)(slash - at) : strlen(at);
+        size_t length = slash != nullptr ? (size_t)(slash - at) : strlen(at);
 
-        if (m->disk != NULL && strlen(m->name) == length &&
+        if (m->disk != nullptr && strlen(m->name) == length &&
             strncmp(m->name, at, length) == 0 &&
-            (found == NULL || (p != NULL && m->disk == p->disk))) {
+            (found == nullptr || (p != nullptr && m->disk == p->disk))) {
             found = m->disk;
         }
     }
-    ASSERT(found != NULL); /* it is mounted */
+    ASSERT(found != nullptr); /* it is mounted */
     /* A copy of the member directory must have all files of the member. */
-    ASSERT(slash != NULL && strncmp(slash, MEMBER, strlen(MEMBER)) == 0);
+    ASSERT(slash != nullptr && strncmp(slash, MEMBER, strlen(MEMBER)) == 0);
     at = slash + strlen(MEMBER);
     ASSERT(*at == '/' || *at == '\0');
     *name = *at == '/' ? at + 1 : "";
@@ -108,7 +108,7 @@ static int vfs_open(sqlite3_vfs *vfs, const char *path, sqlite3_file *file,
     const char *name;
     struct disk *d = disk_of(path, &name);
 
-    if (d != NULL) {
+    if (d != nullptr) {
         vfs = vfs_of(d);
         return vfs->xOpen(vfs, name, file, flags, out_flags);
     }
@@ -121,7 +121,7 @@ static int vfs_delete(sqlite3_vfs *vfs, const char *path, int sync_dir)
     const char *name = path;
     struct disk *d = disk_of(path, &name);
 
-    vfs = d != NULL ? vfs_of(d) : real_vfs(vfs);
+    vfs = d != nullptr ? vfs_of(d) : real_vfs(vfs);
     return vfs->xDelete(vfs, name, sync_dir);
 }
 
@@ -130,7 +130,7 @@ static int vfs_access(sqlite3_vfs *vfs, const char *path, int flags, int *out)
     const char *name = path;
     struct disk *d = disk_of(path, &name);
 
-    vfs = d != NULL ? vfs_of(d) : real_vfs(vfs);
+    vfs = d != nullptr ? vfs_of(d) : real_vfs(vfs);
     return vfs->xAccess(vfs, name, flags, out);
 }
 
@@ -139,7 +139,7 @@ static int vfs_full_pathname(sqlite3_vfs *vfs, const char *path, int n,
 {
     const char *name;
 
-    if (disk_of(path, &name) != NULL) {
+    if (disk_of(path, &name) != nullptr) {
         (void)snprintf(out, (size_t)n, "%s", path);
         return SQLITE_OK;
     }
@@ -162,8 +162,8 @@ static void register_vfs(const struct disk *d)
 {
     static sqlite3_vfs vfs;
 
-    if (vfs.zName == NULL) {
-        sqlite3_vfs *real = sqlite3_vfs_find(NULL);
+    if (vfs.zName == nullptr) {
+        sqlite3_vfs *real = sqlite3_vfs_find(nullptr);
 
         vfs = *sqlite3_vfs_find(disk_vfs(d));
         vfs.szOsFile = real->szOsFile + disk_handle_size();
@@ -184,7 +184,7 @@ void files_mount(struct disk *d, const char *name, char root[FILES_ROOT_SIZE])
     size_t i = 0;
 
     register_vfs(d);
-    while (i < MOUNTS_MAX && mounts[i].disk != NULL) {
+    while (i < MOUNTS_MAX && mounts[i].disk != nullptr) {
         i++;
     }
     ASSERT(i < MOUNTS_MAX);
@@ -200,7 +200,7 @@ void files_unmount(const struct disk *d)
     }
     for (size_t i = 0; i < MOUNTS_MAX; i++) {
         if (mounts[i].disk == d) {
-            mounts[i].disk = NULL;
+            mounts[i].disk = nullptr;
         }
     }
 }
@@ -210,23 +210,23 @@ void files_unmount(const struct disk *d)
 static struct open_file *file_of(int descriptor)
 {
     if (descriptor < DESCRIPTOR_BASE) {
-        return NULL;
+        return nullptr;
     }
     ASSERT(descriptor < DESCRIPTOR_BASE + FILES_OPEN_MAX &&
-           open_files[descriptor - DESCRIPTOR_BASE].disk != NULL);
+           open_files[descriptor - DESCRIPTOR_BASE].disk != nullptr);
     return &open_files[descriptor - DESCRIPTOR_BASE];
 }
 
 static struct open_file *take_descriptor(int *descriptor)
 {
     for (int i = 0; i < FILES_OPEN_MAX; i++) {
-        if (open_files[i].disk == NULL) {
+        if (open_files[i].disk == nullptr) {
             *descriptor = DESCRIPTOR_BASE + i;
             return &open_files[i];
         }
     }
     ASSERT(false); /* a file was not closed */
-    return NULL;
+    return nullptr;
 }
 
 static int open_directory(struct disk *d, const char *name)
@@ -253,7 +253,7 @@ static int open_file(struct disk *d, const char *name, int flags)
      */
     int rc = vfs->xOpen(
         vfs, name, file,
-        SQLITE_OPEN_MAIN_DB | (flags & O_CREAT ? SQLITE_OPEN_CREATE : 0), NULL);
+        SQLITE_OPEN_MAIN_DB | (flags & O_CREAT ? SQLITE_OPEN_CREATE : 0), nullptr);
     struct open_file *f;
     int descriptor;
 
@@ -317,7 +317,7 @@ int __wrap_open(const char *path, int flags, ...)
     unsigned mode = 0;
     va_list args;
 
-    if (d == NULL) {
+    if (d == nullptr) {
         va_start(args, flags);
         mode = flags & O_CREAT ? va_arg(args, unsigned) : 0;
         va_end(args);
@@ -331,10 +331,10 @@ WRAP(int, close, int descriptor)
 {
     struct open_file *f = file_of(descriptor);
 
-    if (f == NULL) {
+    if (f == nullptr) {
         return __real_close(descriptor);
     }
-    if (f->file != NULL) {
+    if (f->file != nullptr) {
         (void)f->file->pMethods->xClose(f->file); /* it never fails */
         raft_mem_free(f->file);
     }
@@ -346,7 +346,7 @@ WRAP(ssize_t, pread, int descriptor, void *to, size_t size, off_t at)
 {
     struct open_file *f = file_of(descriptor);
 
-    return f == NULL ? __real_pread(descriptor, to, size, at)
+    return f == nullptr ? __real_pread(descriptor, to, size, at)
                      : read_at(f, to, size, at);
 }
 
@@ -354,7 +354,7 @@ WRAP(ssize_t, pwrite, int descriptor, const void *data, size_t size, off_t at)
 {
     struct open_file *f = file_of(descriptor);
 
-    return f == NULL ? __real_pwrite(descriptor, data, size, at)
+    return f == nullptr ? __real_pwrite(descriptor, data, size, at)
                      : write_at(f, data, size, at);
 }
 
@@ -363,7 +363,7 @@ WRAP(ssize_t, read, int descriptor, void *to, size_t size)
     struct open_file *f = file_of(descriptor);
     ssize_t n;
 
-    if (f == NULL) {
+    if (f == nullptr) {
         return __real_read(descriptor, to, size);
     }
     n = read_at(f, to, size, f->at);
@@ -396,7 +396,7 @@ WRAP(ssize_t, write, int descriptor, const void *data, size_t size)
     struct open_file *f = file_of(descriptor);
     ssize_t n;
 
-    if (f == NULL) {
+    if (f == nullptr) {
         return __real_write(descriptor, data, size);
     }
     n = write_at(f, data, size, f->at);
@@ -407,7 +407,7 @@ WRAP(ssize_t, write, int descriptor, const void *data, size_t size)
 /* No other process runs on that disk. */
 WRAP(int, flock, int descriptor, int operation)
 {
-    return file_of(descriptor) == NULL ? __real_flock(descriptor, operation)
+    return file_of(descriptor) == nullptr ? __real_flock(descriptor, operation)
                                        : 0;
 }
 
@@ -416,7 +416,7 @@ WRAP(int, fsync, int descriptor)
     struct open_file *f = file_of(descriptor);
     int rc;
 
-    if (f == NULL) {
+    if (f == nullptr) {
         return __real_fsync(descriptor);
     }
     rc = f->is_directory
@@ -427,7 +427,7 @@ WRAP(int, fsync, int descriptor)
 
 WRAP(int, fdatasync, int descriptor)
 {
-    return file_of(descriptor) == NULL ? __real_fdatasync(descriptor)
+    return file_of(descriptor) == nullptr ? __real_fdatasync(descriptor)
                                        : __wrap_fsync(descriptor);
 }
 
@@ -436,7 +436,7 @@ WRAP(int, ftruncate, int descriptor, off_t size)
     struct open_file *f = file_of(descriptor);
     int rc;
 
-    if (f == NULL) {
+    if (f == nullptr) {
         return __real_ftruncate(descriptor, size);
     }
     rc = f->file->pMethods->xTruncate(f->file, size);
@@ -449,7 +449,7 @@ WRAP(int, fstat, int descriptor, struct stat *st)
     sqlite3_int64 size;
     int rc;
 
-    if (f == NULL) {
+    if (f == nullptr) {
         return __real_fstat(descriptor, st);
     }
     rc = f->file->pMethods->xFileSize(f->file, &size);
@@ -463,7 +463,7 @@ WRAP(int, posix_fallocate, int descriptor, off_t at, off_t size)
     struct open_file *f = file_of(descriptor);
     struct stat st;
 
-    if (f == NULL) {
+    if (f == nullptr) {
         return __real_posix_fallocate(descriptor, at, size);
     }
     if (__wrap_fstat(descriptor, &st) != 0) {
@@ -480,7 +480,7 @@ WRAP(int, posix_fallocate, int descriptor, off_t at, off_t size)
 
 WRAP(int, sync_file_range, int descriptor, off_t at, off_t size, unsigned flags)
 {
-    return file_of(descriptor) == NULL
+    return file_of(descriptor) == nullptr
                ? __real_sync_file_range(descriptor, at, size, flags)
                : 0;
 }
@@ -491,7 +491,7 @@ WRAP(int, stat, const char *path, struct stat *st)
     struct disk *d = disk_of(path, &name);
     long size;
 
-    if (d == NULL) {
+    if (d == nullptr) {
         return __real_stat(path, st);
     }
     if (disk_stopped(d)) {
@@ -507,7 +507,7 @@ WRAP(int, access, const char *path, int mode)
     const char *name;
     struct disk *d = disk_of(path, &name);
 
-    if (d == NULL) {
+    if (d == nullptr) {
         return __real_access(path, mode);
     }
     return disk_file_size(d, name) >= 0 ? 0 : fail(SQLITE_CANTOPEN);
@@ -519,7 +519,7 @@ WRAP(int, rename, const char *from, const char *to)
     struct disk *d = disk_of(from, &from_name);
     int rc;
 
-    if (d == NULL) {
+    if (d == nullptr) {
         return __real_rename(from, to);
     }
     ASSERT(disk_of(to, &to_name) == d);
@@ -533,7 +533,7 @@ WRAP(int, unlink, const char *path)
     struct disk *d = disk_of(path, &name);
     int rc;
 
-    if (d == NULL) {
+    if (d == nullptr) {
         return __real_unlink(path);
     }
     rc = vfs_of(d)->xDelete(vfs_of(d), name, 0);
@@ -545,7 +545,7 @@ WRAP(int, mkdir, const char *path, mode_t mode)
 {
     const char *name;
 
-    if (disk_of(path, &name) == NULL) {
+    if (disk_of(path, &name) == nullptr) {
         return __real_mkdir(path, mode);
     }
     errno = EEXIST;
@@ -584,7 +584,7 @@ WRAP(int, statvfs, const char *path, struct statvfs *fs)
     const char *name;
     const struct disk *d = disk_of(path, &name);
 
-    if (d == NULL) {
+    if (d == nullptr) {
         return __real_statvfs(path, fs);
     }
     *fs = (struct statvfs){.f_frsize = 1, .f_bavail = free_space_on(d, name)};

@@ -6,30 +6,30 @@
 const char *disk_file_name(const struct disk *d, size_t i)
 {
     for (size_t k = 0; k < NAMES_MAX; k++) {
-        if (d->names[k].seen != NULL && i-- == 0) {
+        if (d->names[k].seen != nullptr && i-- == 0) {
             return d->names[k].text;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 bool disk_has_many_files(const struct disk *d)
 {
-    return disk_file_name(d, NAMES_MAX / 2) != NULL;
+    return disk_file_name(d, NAMES_MAX / 2) != nullptr;
 }
 
 long disk_file_size(const struct disk *d, const char *name)
 {
     const struct file *f = disk_find_file(d, name);
 
-    return f == NULL ? -1 : (long)f->seen.size;
+    return f == nullptr ? -1 : (long)f->seen.size;
 }
 
 const uint8_t *disk_file_bytes(const struct disk *d, const char *name)
 {
     const struct file *f = disk_find_file(d, name);
 
-    return f == NULL ? NULL : f->seen.data;
+    return f == nullptr ? nullptr : f->seen.data;
 }
 
 size_t disk_unsynced(const struct disk *d, const char *name)
@@ -37,8 +37,8 @@ size_t disk_unsynced(const struct disk *d, const char *name)
     const struct file *f = disk_find_file(d, name);
     size_t n = 0;
 
-    for (size_t i = 0; f != NULL && i < f->n_changes; i++) {
-        n += f->changes[i].data == NULL ? 1 : f->changes[i].size;
+    for (size_t i = 0; f != nullptr && i < f->n_changes; i++) {
+        n += f->changes[i].data == nullptr ? 1 : f->changes[i].size;
     }
     return n;
 }
@@ -48,7 +48,7 @@ void disk_put_bytes(struct disk *d, const char *name, size_t offset,
 {
     struct file *f = disk_find_file(d, name);
 
-    ASSERT(f != NULL && f->n_changes == 0);
+    ASSERT(f != nullptr && f->n_changes == 0);
     disk_bytes_put(&f->seen, offset, bytes, size);
     disk_bytes_put(&f->durable, offset, bytes, size);
 }
@@ -59,7 +59,7 @@ void disk_flip_bit(struct disk *d, const char *name, size_t offset,
     struct file *f = disk_find_file(d, name);
     uint8_t byte;
 
-    ASSERT(f != NULL && offset < f->seen.size);
+    ASSERT(f != nullptr && offset < f->seen.size);
     byte = (uint8_t)(f->seen.data[offset] ^ (1u << bit));
     disk_put_bytes(d, name, offset, &byte, 1);
 }
@@ -79,7 +79,7 @@ size_t disk_n_overwritten(const struct disk *d, const char *name)
 {
     const struct file *f = disk_find_file(d, name);
 
-    return f == NULL ? 0 : n_remembered(f);
+    return f == nullptr ? 0 : n_remembered(f);
 }
 
 static const struct overwritten *overwritten_at(const struct file *f, size_t i)
@@ -114,7 +114,7 @@ void disk_truncate_file(struct disk *d, const char *name, size_t size)
 {
     struct file *f = disk_find_file(d, name);
 
-    ASSERT(f != NULL && f->n_changes == 0 && size <= f->seen.size);
+    ASSERT(f != nullptr && f->n_changes == 0 && size <= f->seen.size);
     disk_bytes_resize(&f->seen, size);
     disk_bytes_resize(&f->durable, size);
 }

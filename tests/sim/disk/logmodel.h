@@ -199,7 +199,7 @@ static inline char open_and_compare(struct disk *d, const struct wanted *a,
 {
     struct raft_store *s = open_ok(d);
     char which = store_holds(s, a)                ? 'a'
-                 : b != NULL && store_holds(s, b) ? 'b'
+                 : b != nullptr && store_holds(s, b) ? 'b'
                                                   : '?';
 
     raft_store_close(s);

@@ -65,7 +65,7 @@ static void core_free(struct core_cluster *w)
 static void lose_power(struct core_cluster *w, bool all)
 {
     raft_store_close(w->store);
-    w->store = NULL;
+    w->store = nullptr;
     if (all) {
         disk_restart_and_lose_all(w->disk);
     } else {
@@ -335,5 +335,5 @@ TEST(D1_G4_log_and_state_are_complete_after_a_crash_during_compaction,
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

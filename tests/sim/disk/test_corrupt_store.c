@@ -46,7 +46,7 @@ TEST(F2_flipped_bit_is_always_detected, .runs = 4)
 
     for (size_t at = (size_t)_i; at < size; at += 101) {
         struct disk *copy = disk_clone(d, at);
-        struct raft_store *s = NULL;
+        struct raft_store *s = nullptr;
         struct raft_store_content c;
         enum raft_store_status st;
 
@@ -178,7 +178,7 @@ TEST(F4_empty_or_old_wal_header_is_detected)
     static struct wanted w;
     struct disk *first, *d = make_second_wal(&w, &first);
     struct disk *empty = disk_clone(d, 3);
-    struct raft_store *s = NULL;
+    struct raft_store *s = nullptr;
 
     ck_assert(
         memcmp(disk_file_bytes(first, WAL), disk_file_bytes(d, WAL), 32) != 0);
@@ -262,7 +262,7 @@ static uint8_t *copy_wal(const struct disk *d)
 static void assert_corruption_is_seen(struct disk *copy, const char *what,
                                       size_t bit)
 {
-    struct raft_store *s = NULL;
+    struct raft_store *s = nullptr;
 
     ck_assert_msg(open_store(copy, &s) == RAFT_STORE_CORRUPT, "%s, bit %zu",
                   what, bit);
@@ -386,7 +386,7 @@ TEST(F2_corrupt_last_transaction_is_detected_after_an_empty_one,
         disk_flip_bit(copy, WAL, at, (unsigned)(at % 8));
         assert_corruption_is_seen(copy, "flipped in byte", at);
     }
-    ck_assert_int_eq(open_and_compare(d, &w, NULL), 'a');
+    ck_assert_int_eq(open_and_compare(d, &w, nullptr), 'a');
     disk_free(d);
 }
 
@@ -415,7 +415,7 @@ TEST(F2_corrupt_vote_is_detected_after_an_empty_transaction)
         disk_flip_bit(copy, WAL, vote + bit / 8, bit % 8);
         assert_corruption_is_seen(copy, "flipped", bit);
     }
-    ck_assert_int_eq(open_and_compare(d, &w, NULL), 'a');
+    ck_assert_int_eq(open_and_compare(d, &w, nullptr), 'a');
     disk_free(d);
 }
 
@@ -504,11 +504,11 @@ TEST(F5_torn_transaction_of_any_size_is_not_taken_for_corruption)
     disk_restart(d, false);
     disk_put_bytes(d, WAL, frame_at(0), (const uint8_t[HEAD_SIZE]){},
                    HEAD_SIZE);
-    ck_assert_int_eq(open_and_compare(d, &w, NULL), 'a');
+    ck_assert_int_eq(open_and_compare(d, &w, nullptr), 'a');
     disk_free(d);
 }
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

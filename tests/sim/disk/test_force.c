@@ -22,7 +22,7 @@ static const struct member voters[] = {
 
 static bool succeeds(char *error)
 {
-    bool ok = error == NULL;
+    bool ok = error == nullptr;
 
     free(error);
     return ok;
@@ -35,7 +35,7 @@ static bool load(struct datadir *d)
 
     datadir_release(d);
     return succeeds(force_new_cluster_finish(root, &marker)) &&
-           datadir_scan(d, root, NULL) == DATADIR_OK &&
+           datadir_scan(d, root, nullptr) == DATADIR_OK &&
            datadir_load(d, &config) == DATADIR_OK;
 }
 
@@ -136,5 +136,5 @@ TEST(J08_force_that_is_interrupted_anywhere_is_all_or_nothing, .runs = 2,
 int main(void)
 {
     logger_set_level(LOG_ERROR);
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

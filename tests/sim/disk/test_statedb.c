@@ -319,5 +319,5 @@ TEST(G5_power_failure_during_packing_changes_no_value, .tags = "search")
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

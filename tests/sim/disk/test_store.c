@@ -98,7 +98,7 @@ TEST(G2_confirmed_write_survives_the_loss_of_all_unsynced_data)
         raft_store_close(s);
         disk_restart_and_lose_all(d);
     }
-    ck_assert_int_eq(open_and_compare(d, &w, NULL), 'a');
+    ck_assert_int_eq(open_and_compare(d, &w, nullptr), 'a');
     disk_free(d);
 }
 
@@ -130,7 +130,7 @@ TEST(F1_recovered_wal_is_synced_before_it_is_used)
         n_found_new += content_is(&c, &after);
         ck_assert_int_eq(
             open_and_compare(d, content_is(&c, &after) ? &after : &before,
-                             NULL),
+                             nullptr),
             'a');
         raft_store_content_release(&c);
         disk_free(d);
@@ -167,7 +167,7 @@ TEST(F1_data_of_a_failed_sync_is_rewritten_or_gone, .runs = 60)
     raft_store_content_release(&c);
     raft_store_close(s);
     disk_restart(d, true);
-    ck_assert_int_eq(open_and_compare(d, is_after ? &after : &before, NULL),
+    ck_assert_int_eq(open_and_compare(d, is_after ? &after : &before, nullptr),
                      'a');
     disk_free(d);
 }
@@ -199,7 +199,7 @@ TEST(F5_log_truncated_at_any_byte_of_the_last_write_starts)
         struct disk *copy = disk_clone(d, at);
 
         disk_truncate_file(copy, WAL, at);
-        ck_assert_int_eq(open_and_compare(copy, &before, NULL), 'a');
+        ck_assert_int_eq(open_and_compare(copy, &before, nullptr), 'a');
         disk_free(copy);
     }
     disk_free(d);
@@ -246,7 +246,7 @@ TEST(F1_failed_sync_is_never_retried, .runs = 8)
 static enum raft_store_status live(struct disk *d, struct wanted *done,
                                    struct wanted *w)
 {
-    struct raft_store *s = NULL;
+    struct raft_store *s = nullptr;
     enum raft_store_status st = open_store(d, &s);
     struct raft_store_content c;
     size_t left = 1;
@@ -279,14 +279,14 @@ static enum raft_store_status live(struct disk *d, struct wanted *done,
             break;
         case 8:
             raft_store_close(s);
-            s = NULL;
+            s = nullptr;
             st = open_store(d, &s);
             break;
         default:
             st = write_entries(s, w, 0, 30, 4);
         }
         if (st == RAFT_STORE_FULL &&
-            s != NULL) { /* as if it had not been tried */
+            s != nullptr) { /* as if it had not been tried */
             *w = *done;
             ck_assert(store_holds(s, w));
             st = RAFT_STORE_OK;
@@ -297,7 +297,7 @@ static enum raft_store_status live(struct disk *d, struct wanted *done,
     if (st == RAFT_STORE_OK) {
         *done = *w;
     }
-    if (st != RAFT_STORE_OK && s != NULL) { /* poisoned */
+    if (st != RAFT_STORE_OK && s != nullptr) { /* poisoned */
         ck_assert_int_ne(raft_store_checkpoint(s, true), RAFT_STORE_OK);
         ck_assert_int_gt((int)strlen(raft_store_error(s)), 20);
     }
@@ -394,7 +394,7 @@ TEST(F7_write_rejected_by_a_full_disk_can_be_retried, .runs = 24)
         if (failed && _i % 3 == 0) { /* the process ends now */
             raft_store_close(s);
             disk_restart(d, _i % 2);
-            ck_assert_int_eq(open_and_compare(d, &before, NULL), 'a');
+            ck_assert_int_eq(open_and_compare(d, &before, nullptr), 'a');
             disk_free(d);
             continue;
         }
@@ -405,7 +405,7 @@ TEST(F7_write_rejected_by_a_full_disk_can_be_retried, .runs = 24)
         ck_assert(store_holds(s, &after));
         raft_store_close(s);
         disk_restart(d, _i % 2);
-        ck_assert_int_eq(open_and_compare(d, &after, NULL), 'a');
+        ck_assert_int_eq(open_and_compare(d, &after, nullptr), 'a');
         disk_free(d);
     }
     ck_assert_int_gt((int)n, 8);
@@ -612,5 +612,5 @@ TEST(G6_regularly_compacted_log_keeps_its_file_size)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

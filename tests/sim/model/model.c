@@ -96,7 +96,7 @@ struct model_pair *model_find(const struct model *m, const char *key)
             return &m->pairs[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static void remember(struct model *m, const struct model_pair *p)
@@ -130,7 +130,7 @@ void model_put(struct model *m, const char *key, uint64_t value, int64_t lease)
     if (model_would_be_lock_key(key, lease, name)) {
         (void)lock_named(m, name);
     }
-    if (p == NULL) {
+    if (p == nullptr) {
         p = model_insert(m, key);
         p->create_revision = m->revision + 1;
     } else {
@@ -176,7 +176,7 @@ static struct model_lease *find_lease(const struct model *m, int64_t id)
             return &m->leases[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 const struct model_lease *model_lease(const struct model *m, int64_t id)
@@ -261,7 +261,7 @@ bool model_would_be_lock_key(const char *key, int64_t lease,
 
     (void)snprintf(p.key, sizeof p.key, "%s", key);
     memcpy(name, p.key, MODEL_KEY_SIZE);
-    if (strrchr(name, '/') != NULL) {
+    if (strrchr(name, '/') != nullptr) {
         *strrchr(name, '/') = '\0';
     }
     return is_lock_key(&p, name);
@@ -276,10 +276,10 @@ enum status model_check_put(const struct model *m,
 
     model_take_text(key, rq->key);
     p = model_find(m, key);
-    if (rq->lease != 0 && find_lease(m, rq->lease) == NULL) {
+    if (rq->lease != 0 && find_lease(m, rq->lease) == nullptr) {
         return ST_LEASE_NOT_FOUND;
     }
-    if (p == NULL) {
+    if (p == nullptr) {
         return rq->ignore_lease ? ST_KEY_NOT_FOUND : ST_OK;
     }
     was_lock_key = model_would_be_lock_key(key, p->lease, name);
@@ -314,13 +314,13 @@ static bool may_hold(const struct model *m, const char *name, int64_t token,
 static const struct model_pair *holder_of(const struct model *m,
                                           const char *name)
 {
-    const struct model_pair *oldest = NULL;
+    const struct model_pair *oldest = nullptr;
 
     for (size_t i = 0; i < m->n_pairs; i++) {
         const struct model_pair *p = &m->pairs[i];
 
         if (is_lock_key(p, name) &&
-            (oldest == NULL || p->create_revision < oldest->create_revision)) {
+            (oldest == nullptr || p->create_revision < oldest->create_revision)) {
             oldest = p;
         }
     }
@@ -332,7 +332,7 @@ static bool is_holder(const struct model *m, const char *key, int64_t token)
     char name[MODEL_KEY_SIZE];
     const struct model_pair *p = model_find(m, key);
 
-    return p != NULL && p->create_revision == token &&
+    return p != nullptr && p->create_revision == token &&
            model_would_be_lock_key(key, p->lease, name) &&
            may_hold(m, name, token, p->value);
 }
@@ -345,29 +345,29 @@ static void acquire(struct model *m, const Pawl__Command__V1__LockAcquire *rq,
     uint64_t value = model_value(rq->value.data, rq->value.len);
 
     model_take_text(name, rq->name);
-    if (rq->ttl == 0 && find_lease(m, rq->lease) == NULL) {
+    if (rq->ttl == 0 && find_lease(m, rq->lease) == nullptr) {
         out->status = ST_LEASE_NOT_FOUND;
         return;
     }
     (void)snprintf(key, sizeof key, "%s/%" PRIx64, name, rq->lease);
     mine = model_find(m, key);
-    if (mine != NULL && mine->lease != rq->lease) {
+    if (mine != nullptr && mine->lease != rq->lease) {
         out->status = ST_LOCK_LEASE_MISMATCH;
         return;
     }
-    if (mine != NULL && !has_mode_of(mine, rq->value)) {
+    if (mine != nullptr && !has_mode_of(mine, rq->value)) {
         out->status = ST_LOCK_MODE_MISMATCH;
         return;
     }
-    if (!rq->try_only || mine != NULL || may_hold(m, name, INT64_MAX, value)) {
-        if (find_lease(m, rq->lease) == NULL) {
+    if (!rq->try_only || mine != nullptr || may_hold(m, name, INT64_MAX, value)) {
+        if (find_lease(m, rq->lease) == nullptr) {
             grant(m, rq->lease, rq->ttl);
             out->granted = rq->lease;
         }
-        if (mine == NULL || mine->mod_revision == mine->create_revision ||
+        if (mine == nullptr || mine->mod_revision == mine->create_revision ||
             (rq->campaign && mine->value != value)) {
             model_put(m, key,
-                      rq->campaign || mine == NULL ? value : mine->value,
+                      rq->campaign || mine == nullptr ? value : mine->value,
                       rq->lease);
             *changes += 1;
         }
@@ -375,7 +375,7 @@ static void acquire(struct model *m, const Pawl__Command__V1__LockAcquire *rq,
     mine = model_find(m, key);
     out->lease = rq->lease;
     out->holder_token = holder_of(m, name)->create_revision;
-    if (mine != NULL) {
+    if (mine != nullptr) {
         out->token = mine->create_revision;
         out->acquired = is_holder(m, key, out->token);
         out->queued = !out->acquired;
@@ -407,10 +407,10 @@ static void release(struct model *m, const Pawl__Command__V1__LockRelease *rq,
     model_take_text(key, rq->key);
     p = model_find(m, key);
     memcpy(name, key, sizeof name);
-    if (strrchr(name, '/') != NULL) {
+    if (strrchr(name, '/') != nullptr) {
         *strrchr(name, '/') = '\0';
     }
-    if (p == NULL || p->create_revision != rq->token || !is_lock_key(p, name)) {
+    if (p == nullptr || p->create_revision != rq->token || !is_lock_key(p, name)) {
         return;
     }
     if (rq->only_if_waiting && is_holder(m, key, rq->token) &&
@@ -533,7 +533,7 @@ static enum status check_guards(const struct model *m, const command *c)
 {
     char lock[MODEL_KEY_SIZE] = "", end[MODEL_KEY_SIZE];
 
-    if (c->fence != NULL) {
+    if (c->fence != nullptr) {
         model_take_text(lock, c->fence->key);
         *strrchr(lock, '/') = '\0';
     }
@@ -563,7 +563,7 @@ static void apply_put(struct model *m, const Etcdserverpb__PutRequest *rq,
         return;
     }
     p = model_find(m, key);
-    out->previous = p != NULL ? p->value : 0;
+    out->previous = p != nullptr ? p->value : 0;
     model_put(m, key, model_value(rq->value.data, rq->value.len), rq->lease);
     *changes += 1;
 }
@@ -610,7 +610,7 @@ static void apply_revoke(struct model *m,
     out->is_own = rq->expiry_term != 0;
     if (rq->expiry_term != 0 && rq->expiry_term != m->term) {
         out->status = ST_COMMAND_NOT_APPLIED;
-    } else if (find_lease(m, rq->id) == NULL ||
+    } else if (find_lease(m, rq->id) == nullptr ||
                (rq->expiry_term != 0 &&
                 find_lease(m, rq->id)->granted_index > rq->applied_index)) {
         out->status = ST_LEASE_NOT_FOUND;
@@ -627,7 +627,7 @@ static struct model_member *find_member(struct model *m, raft_id id)
             return &m->members[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 bool model_has_key(const struct model *m, raft_id id)
@@ -659,7 +659,7 @@ static void apply_publish(struct model *m,
     uint64_t key = short_key(rq->peer_key);
 
     out->is_own = true;
-    if (known == NULL || (m->n_members > 1 && known->key != 0 && key != 0 &&
+    if (known == nullptr || (m->n_members > 1 && known->key != 0 && key != 0 &&
                           known->key != key)) {
         out->status = ST_COMMAND_NOT_APPLIED;
     } else if (key != 0) {
@@ -671,16 +671,16 @@ static void apply_publish(struct model *m,
 static void take_keys(struct model *m, const struct raft_configuration *c)
 {
     Pawl__Command__V1__MemberList *list =
-        pawl__command__v1__member_list__unpack(NULL, c->extra_size, c->extra);
+        pawl__command__v1__member_list__unpack(nullptr, c->extra_size, c->extra);
 
-    for (size_t i = 0; list != NULL && i < list->n_members; i++) {
+    for (size_t i = 0; list != nullptr && i < list->n_members; i++) {
         struct model_member *known = find_member(m, list->members[i]->id);
 
-        if (known != NULL && known->key == 0) {
+        if (known != nullptr && known->key == 0) {
             known->key = short_key(list->members[i]->peer_key);
         }
     }
-    pawl__command__v1__member_list__free_unpacked(list, NULL);
+    pawl__command__v1__member_list__free_unpacked(list, nullptr);
 }
 
 static void apply_configuration(struct model *m, const struct raft_entry *e)
@@ -695,7 +695,7 @@ static void apply_configuration(struct model *m, const struct raft_entry *e)
         const struct model_member *known = find_member(m, c.servers[i].id);
 
         members[n++] = (struct model_member){c.servers[i].id,
-                                             known != NULL ? known->key : 0};
+                                             known != nullptr ? known->key : 0};
     }
     memcpy(m->members, members, n * sizeof members[0]);
     m->n_members = n;
@@ -714,7 +714,7 @@ static void apply_change(struct model *m, const command *c,
         apply_delete(m, c->delete_range, out, changes);
         break;
     case PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_GRANT:
-        if (find_lease(m, c->lease_grant->id) != NULL) {
+        if (find_lease(m, c->lease_grant->id) != nullptr) {
             out->status = ST_LEASE_EXIST;
         } else {
             grant(m, c->lease_grant->id, c->lease_grant->ttl);
@@ -780,7 +780,7 @@ static bool admit_sequence(struct model *m, const command *c,
     const Pawl__Command__V1__Sequence *s = c->sequence;
     struct model_lease *l = find_lease(m, s->lease);
 
-    if (l == NULL || l->granted_index != s->granted_index ||
+    if (l == nullptr || l->granted_index != s->granted_index ||
         c->user[0] != '\0') {
         out->status = ST_SESSION_ENDED;
     } else if (s->number < l->sequence) {
@@ -798,25 +798,25 @@ static bool admit_sequence(struct model *m, const command *c,
 static void apply_command(struct model *m, const struct raft_entry *e,
                           struct model_outcome *out)
 {
-    command *c = pawl__command__v1__command__unpack(NULL, e->size, e->data);
+    command *c = pawl__command__v1__command__unpack(nullptr, e->size, e->data);
     size_t changes = 0;
 
-    ASSERT(c != NULL);
+    ASSERT(c != nullptr);
     out->member = c->member;
     out->incarnation = c->incarnation;
     out->request = c->request;
-    if (c->fence != NULL) {
+    if (c->fence != nullptr) {
         out->status = check_fence(m, c);
     }
     if (out->status == ST_OK) {
         out->status = check_guards(m, c);
     }
     if (out->status == ST_OK &&
-        (c->sequence == NULL || admit_sequence(m, c, out))) {
+        (c->sequence == nullptr || admit_sequence(m, c, out))) {
         apply_change(m, c, out, &changes);
     }
     m->revision += changes > 0;
-    pawl__command__v1__command__free_unpacked(c, NULL);
+    pawl__command__v1__command__free_unpacked(c, nullptr);
 }
 
 const struct model_outcome *model_apply(struct model *m,

@@ -14,10 +14,10 @@ const struct model_pair *model_at(const struct model *m, const char *key,
         const struct model_pair *p = &m->past[i - 1];
 
         if (p->mod_revision <= revision && strcmp(p->key, key) == 0) {
-            return p->deleted ? NULL : p;
+            return p->deleted ? nullptr : p;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 bool model_is_in(const char *key, const char *from, const char *end)
@@ -41,7 +41,7 @@ static void collect(const struct model *m, const char *key, const char *end,
             continue;
         }
         p = model_find(then, m->past[i].key);
-        if (p == NULL) {
+        if (p == nullptr) {
             p = model_insert(then, m->past[i].key);
         }
         *p = m->past[i];

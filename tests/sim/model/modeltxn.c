@@ -66,7 +66,7 @@ static void mix_response(uint64_t *hash, const Etcdserverpb__TxnResponse *rs)
             mix(hash, (uint64_t)op->response_range->count);
             break;
         case RESPONSE(PUT):
-            if (op->response_put->prev_kv != NULL) {
+            if (op->response_put->prev_kv != nullptr) {
                 mix_kv(hash, op->response_put->prev_kv);
             }
             break;
@@ -104,7 +104,7 @@ static bool holds_for(const Etcdserverpb__Compare *c,
                       const struct model_pair *p)
 {
     static const struct model_pair absent;
-    const struct model_pair *x = p != NULL ? p : &absent;
+    const struct model_pair *x = p != nullptr ? p : &absent;
     int order = 0;
 
     switch (c->target) {
@@ -121,7 +121,7 @@ static bool holds_for(const Etcdserverpb__Compare *c,
         order = order_of(x->lease, c->lease);
         break;
     default:
-        if (p == NULL) {
+        if (p == nullptr) {
             return false; /* no value is equal or not equal */
         }
         order = p->value != model_value(c->value.data, c->value.len);
@@ -156,7 +156,7 @@ static bool holds(const struct execution *x, const Etcdserverpb__Compare *c)
 
     view(x, c->key, c->range_end, 0, &v);
     if (v.n == 0) {
-        all = holds_for(c, NULL);
+        all = holds_for(c, nullptr);
     }
     for (size_t i = 0; i < v.n; i++) {
         all = all && holds_for(c, &v.pairs[i]);
@@ -253,11 +253,11 @@ static void put(struct execution *x, const Etcdserverpb__PutRequest *rq)
 
     model_take_text(key, rq->key);
     p = model_find(x->m, key);
-    if (rq->prev_kv && p != NULL) {
+    if (rq->prev_kv && p != nullptr) {
         mix_pair(&x->answer, p);
     }
     model_put(x->m, key, model_value(rq->value.data, rq->value.len),
-              rq->ignore_lease && p != NULL ? p->lease : rq->lease);
+              rq->ignore_lease && p != nullptr ? p->lease : rq->lease);
     x->changes++;
 }
 

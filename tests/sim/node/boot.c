@@ -210,7 +210,7 @@ void boot_check_message(struct process *p, const struct raft_message *m)
      * A vote may wait for a slow disk. If the candidate has lost the tail of
      * its own log in the meantime, it is in a later term, and ignores the vote.
      */
-    if (candidate != NULL && process_is_up(candidate) &&
+    if (candidate != nullptr && process_is_up(candidate) &&
         candidate->corruption.abstain_term <= m->term &&
         !history_holds(&candidate->submitted, i, &o->committed.entries[i])) {
         oracle_fail(&c->oracle,
@@ -242,7 +242,7 @@ static uint64_t value_of(const struct model *m, const struct kv_change *pair)
     (void)snprintf(key, sizeof key, "%.*s", (int)pair->key.size,
                    (const char *)pair->key.data);
     known = model_at(m, key, pair->mod_revision);
-    return known != NULL ? known->value : 0;
+    return known != nullptr ? known->value : 0;
 }
 
 static bool add_part(void *context, const struct kv_change *pair)
@@ -593,7 +593,7 @@ static bool open_process(struct process *p)
     set_flags(p);
     volumes_boot(p);
     error = peer_key_load(&p->key, p->root);
-    p->trust = trust_new(NULL, &p->key, false);
+    p->trust = trust_new(nullptr, &p->key, false);
     config.loop = p->loop;
     config.members = p->server;
     config.incarnation = p->incarnation;
@@ -627,22 +627,22 @@ void boot(struct process *p)
     } else {
         fail(p, true);
     }
-    threads_enter(NULL);
+    threads_enter(nullptr);
 }
 
 bool boot_is_repairing(const struct process *p)
 {
-    return p->start != NULL && p->start->state == STATE_REPAIRING;
+    return p->start != nullptr && p->start->state == STATE_REPAIRING;
 }
 
 bool boot_is_asking(const struct process *p)
 {
-    return p->start != NULL && p->start->state == STATE_JOINING;
+    return p->start != nullptr && p->start->state == STATE_JOINING;
 }
 
 bool boot_takes(const struct process *p, const struct event *e)
 {
     return e->kind == EVENT_CALL ||
-           (p->start != NULL &&
+           (p->start != nullptr &&
             (e->kind == EVENT_TICK || e->kind == EVENT_TIMER));
 }

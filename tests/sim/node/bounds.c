@@ -165,8 +165,8 @@ static void look_at_names(struct process *p)
 {
     const char *name;
 
-    for (size_t i = 0; (name = disk_file_name(p->disk, i)) != NULL; i++) {
-        if (strstr(name, ".corrupt-") == NULL && !is_allowed_file(p, name)) {
+    for (size_t i = 0; (name = disk_file_name(p->disk, i)) != nullptr; i++) {
+        if (strstr(name, ".corrupt-") == nullptr && !is_allowed_file(p, name)) {
             oracle_fail(&p->cluster->oracle,
                         "O12: n%" PRIu64 " is left with %s", p->id, name);
         }
@@ -205,9 +205,9 @@ static bool can_take_over(struct process *p, const struct raft_progress *known)
 {
     const struct process *q = cluster_member(p->cluster, known->id);
     const struct raft *r =
-        q != NULL && process_is_up(q) ? node_raft(q->node) : NULL;
+        q != nullptr && process_is_up(q) ? node_raft(q->node) : nullptr;
 
-    return r != NULL && known->recently_active &&
+    return r != nullptr && known->recently_active &&
            known->match_index == raft_last_index(node_raft(p->node)) &&
            raft_last_applied(r) == known->match_index &&
            !raft_disk_is_stalled(r) && !raft_abstains(r);
@@ -271,7 +271,7 @@ static bool all_have_answered(const struct process *p)
     for (size_t i = 0; raft_progress_at(node_raft(p->node), i, &at); i++) {
         const struct process *q = cluster_member(c, at.id);
 
-        if (at.inflight_messages > 0 && q != NULL && is_named(c, q)) {
+        if (at.inflight_messages > 0 && q != nullptr && is_named(c, q)) {
             return false;
         }
     }
@@ -290,14 +290,14 @@ static const char *what_waits(const struct process *p)
     if (node_has_reads(n)) {
         return "a read";
     }
-    if (node_newest_lease_query(n) != NULL) {
+    if (node_newest_lease_query(n) != nullptr) {
         return "a question about a lease";
     }
     if (applier_has_changes(p->applier) || p->n_saving > 0 ||
         p->saved != p->applied) {
         return "a change to state.db";
     }
-    if (n->restoring || s->incoming != NULL || s->copy != NULL ||
+    if (n->restoring || s->incoming != nullptr || s->copy != nullptr ||
         !LIST_EMPTY(&s->transfers)) {
         return "a snapshot";
     }
@@ -307,7 +307,7 @@ static const char *what_waits(const struct process *p)
     if (raft_uncommitted_bytes(n->raft) > 0 || !all_have_answered(p)) {
         return "an entry";
     }
-    return p->requests != NULL ? "a request" : NULL;
+    return p->requests != nullptr ? "a request" : nullptr;
 }
 
 /* A member has four streams to each of the others (server/peers/peers.h), and a
@@ -320,7 +320,7 @@ static bool has_too_many_calls(const struct cluster *c)
         n_running += process_is_running(&c->processes[i]);
     }
     for (size_t i = 0; i < c->calls.n_pairs; i++) {
-        n += c->calls.pairs[i] != NULL;
+        n += c->calls.pairs[i] != nullptr;
     }
     return n > 4 * n_running * c->n_slots;
 }
@@ -330,7 +330,7 @@ bool bounds_is_idle(const struct cluster *c)
     for (unsigned i = 0; i < c->n_slots; i++) {
         const struct process *p = &c->processes[i];
 
-        if (is_named(c, p) && what_waits(p) != NULL) {
+        if (is_named(c, p) && what_waits(p) != nullptr) {
             return false;
         }
     }
@@ -345,7 +345,7 @@ void bounds_check_idle(struct cluster *c)
         if (!is_named(c, p)) {
             continue;
         }
-        if (what_waits(p) != NULL) {
+        if (what_waits(p) != nullptr) {
             oracle_fail(&c->oracle,
                         "O12: no client asks n%" PRIu64 " for anything, and "
                         "there waits %s",

@@ -174,17 +174,17 @@ static const struct op *record_effect(struct cluster *c,
                                       const struct apply_result *result)
 {
     const struct request_key *key =
-        c->request_keys_capacity == 0 ? NULL
+        c->request_keys_capacity == 0 ? nullptr
                                       : find_key(c, m->incarnation, m->request);
     struct attempt *a;
 
     if (m->is_own) {
-        return NULL; /* no client proposed it */
+        return nullptr; /* no client proposed it */
     }
-    if (key == NULL || key->request == 0) {
+    if (key == nullptr || key->request == 0) {
         oracle_fail(&c->oracle, "O11: entry %" PRIu64 " has no request",
                     c->model.index);
-        return NULL;
+        return nullptr;
     }
     a = &c->attempts[key->attempt];
     if (a->committed != 0) {
@@ -237,9 +237,9 @@ static void compare(struct cluster *c, const struct raft_entry *e,
                        : m->revision != r->revision && !r->is_replay
                            ? "revision"
                        : m->content != reference_content(c) ? "content"
-                                                            : NULL;
+                                                            : nullptr;
 
-    if (what != NULL) {
+    if (what != nullptr) {
         oracle_fail(&c->oracle,
                     "the model: entry %" PRIu64 " should give status %d, "
                     "revision %" PRId64 "; it gave %d, %" PRId64
@@ -270,10 +270,10 @@ static void record_configuration(struct cluster *c, const struct raft_entry *e)
 void cluster_commit(struct cluster *c, const struct raft_entry *e)
 {
     const struct model_outcome *m;
-    const struct op *op = NULL;
+    const struct op *op = nullptr;
     struct apply_result result;
 
-    if (e == NULL) {
+    if (e == nullptr) {
         oracle_fail(&c->oracle, "entry %" PRIu64 " is committed and gone",
                     c->model.index + 1);
         return;
@@ -299,7 +299,7 @@ void cluster_commit(struct cluster *c, const struct raft_entry *e)
               m->expired != 0 ? ", a lease ends" : "");
     }
     compare(c, e, m, &result);
-    elections_record(c, m, op != NULL && op->attacks_queue);
+    elections_record(c, m, op != nullptr && op->attacks_queue);
     engines_record_commit(c);
     if (m->granted != 0) {
         session_granted(c, m->granted);
@@ -321,7 +321,7 @@ struct process *cluster_member(struct cluster *c, raft_id id)
             return &c->processes[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 struct process *cluster_draw_slot(struct cluster *c)
@@ -427,7 +427,7 @@ static void handle_at_process(struct cluster *c, struct event *e)
     }
     threads_enter(p);
     tell_process(c, p, e);
-    threads_enter(NULL);
+    threads_enter(nullptr);
 }
 
 static void handle(struct cluster *c, struct event *e)
@@ -496,7 +496,7 @@ static void run_until(struct cluster *c, uint64_t end_us,
     struct event e;
 
     while (!c->oracle.failed && c->events.now_us < end_us &&
-           (done == NULL || !done(c)) && events_take(&c->events, &e)) {
+           (done == nullptr || !done(c)) && events_take(&c->events, &e)) {
         handle(c, &e);
     }
 }
@@ -540,7 +540,7 @@ static void end_faults(struct cluster *c)
             boot(p);
         }
     }
-    run_until(c, MAX(paused_until_us, c->stalled_until_us), NULL);
+    run_until(c, MAX(paused_until_us, c->stalled_until_us), nullptr);
     c->faults_over_index = (raft_index)c->n_ops;
 }
 
@@ -557,7 +557,7 @@ static bool write_commits(const struct cluster *c)
 
 static bool have_caught_up(const struct cluster *c)
 {
-    return convergence_is_reached(c, NULL, 0);
+    return convergence_is_reached(c, nullptr, 0);
 }
 
 /* All running members have the state that they should have. */
@@ -585,7 +585,7 @@ static bool no_op_is_open(const struct cluster *c)
 {
     for (unsigned i = 0; i < c->n_slots; i++) {
         if (process_is_up(&c->processes[i]) &&
-            c->processes[i].requests != NULL) {
+            c->processes[i].requests != nullptr) {
             return false;
         }
     }
@@ -724,19 +724,19 @@ static void let_leases_end(struct cluster *c, uint64_t bound_us)
  * leader's (sign 1) or lower (sign -1). Returns -1 if there is no leader. */
 static int count_by_priority(const struct cluster *c, int sign)
 {
-    const struct process *leader = NULL;
+    const struct process *leader = nullptr;
     int n = 0;
 
     for (unsigned i = 0; i < c->n_slots; i++) {
         leader = process_leads(&c->processes[i]) ? &c->processes[i] : leader;
     }
-    for (unsigned i = 0; leader != NULL && i < c->n_slots; i++) {
+    for (unsigned i = 0; leader != nullptr && i < c->n_slots; i++) {
         const struct process *p = &c->processes[i];
 
         n += process_is_up(p) && node_is_voter(leader->node, p->id) &&
              sign * ((int)p->flags.priority - (int)leader->flags.priority) > 0;
     }
-    return leader != NULL ? n : -1;
+    return leader != nullptr ? n : -1;
 }
 
 /* Returns the highest term in which a member leads, or 0. The count of
@@ -775,7 +775,7 @@ static void let_leadership_settle(struct cluster *c, uint64_t bound_us,
         expect(c, bound_us + 160 * timeout_us, best_voter_leads,
                "A21: a voter with the highest priority leads");
         term = leader_term(c);
-        run_until(c, cluster_now(c) + 20 * timeout_us, NULL);
+        run_until(c, cluster_now(c) + 20 * timeout_us, nullptr);
         if (leader_term(c) == term) {
             c->stats.settled_by_priority = count_by_priority(c, -1) > 0;
             return;
@@ -829,7 +829,7 @@ static void check_liveness(struct cluster *c)
     engines_end(c);
     watchers_end(c);
     expect(c, bound_us, watchers_are_gone, "watches end");
-    run_until(c, cluster_now(c) + timeout_us, NULL);
+    run_until(c, cluster_now(c) + timeout_us, nullptr);
     run_until(c, cluster_now(c) + REST_US + bound_us, bounds_is_idle);
     bounds_check_idle(c);
 }
@@ -868,7 +868,7 @@ static void disturb_bootstrap(struct cluster *c)
         unsigned last = cluster_chance(c, 400000) ? 0 : c->options.n_nodes - 1;
         struct process *p = &c->processes[cluster_between(c, 0, last)];
 
-        run_until(c, cluster_now(c) + cluster_between(c, 0, 400000), NULL);
+        run_until(c, cluster_now(c) + cluster_between(c, 0, 400000), nullptr);
         if (c->options.wipes > 0 && cluster_chance(c, 600000)) {
             machines_wipe(c, p);
         } else if (c->options.kills > 0 && process_is_running(p)) {
@@ -907,7 +907,7 @@ bool cluster_run(struct cluster *c)
         cluster_put(c, EVENT_FAULT, 0, c->options.fault_every_us, 0, 0);
     }
     c->faults_end_us = cluster_now(c) + c->options.length_us;
-    run_until(c, c->faults_end_us, NULL);
+    run_until(c, c->faults_end_us, nullptr);
     if (!c->oracle.failed) {
         check_liveness(c);
     }
@@ -1027,7 +1027,7 @@ struct cluster *cluster_new(const struct run_options *o)
     c->options = *o;
     rng_init(&c->rng, ~o->seed);
     (void)sqlite3_test_control(SQLITE_TESTCTRL_PRNG_SEED, (int)o->seed | 1,
-                               NULL);
+                               nullptr);
     c->n_slots = o->n_slots > o->n_nodes ? o->n_slots : o->n_nodes;
     machines_init(c);
     c->identity = validate_identity_new(&c->stats.identity);

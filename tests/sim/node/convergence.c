@@ -31,7 +31,7 @@ static const struct process *machine_of(const struct cluster *c, raft_id id)
 {
     const struct process *p = cluster_member((struct cluster *)c, id);
 
-    return p != NULL && p->in_use && !p->over ? p : NULL;
+    return p != nullptr && p->in_use && !p->over ? p : nullptr;
 }
 
 /* The slot of the machine at the member's address; see machines_init(). */
@@ -39,7 +39,7 @@ static unsigned member_slot(const struct member *m)
 {
     const char *port = strrchr(m->peer_urls[0], ':') + 1;
 
-    return (unsigned)(strtoul(port, NULL, 10) % 100) - 1;
+    return (unsigned)(strtoul(port, nullptr, 10) % 100) - 1;
 }
 
 static bool has_url(const struct member *m, const char *url)
@@ -69,7 +69,7 @@ bool convergence_has_machine(const struct cluster *c, const struct member *m)
             return true;
         }
     }
-    return machine_of(c, m->id) != NULL;
+    return machine_of(c, m->id) != nullptr;
 }
 
 bool convergence_is_replaced(const struct cluster *c, const struct member *m)
@@ -168,7 +168,7 @@ static bool cannot_get_id(const struct cluster *c, const struct process *p,
     for (size_t i = 0; i < ms->n; i++) {
         const struct member *m = &ms->list[i];
 
-        if (may_become(p, m) && machine_of(c, m->id) == NULL &&
+        if (may_become(p, m) && machine_of(c, m->id) == nullptr &&
             !convergence_is_replaced(c, m)) {
             return false;
         }
@@ -185,7 +185,7 @@ static bool say(char *text, size_t size, const char *format, ...)
     va_list args;
 
     va_start(args, format);
-    if (text != NULL) {
+    if (text != nullptr) {
         (void)vsnprintf(text, size, format, args);
     }
     va_end(args);
@@ -198,7 +198,7 @@ static bool have_machines(const struct cluster *c, const struct seen_config *s,
 {
     for (unsigned i = 0; i < s->n; i++) {
         if (s->servers[i].role != RAFT_LEARNER &&
-            machine_of(c, s->servers[i].id) == NULL) {
+            machine_of(c, s->servers[i].id) == nullptr) {
             return say(text, size,
                        "voter n%" PRIu64 " has no data any more, and no member "
                        "replaced it",
@@ -268,7 +268,7 @@ bool convergence_is_reached(const struct cluster *c, char *text, size_t size)
 
 static const char *describe_activity(const struct process *p)
 {
-    if (p == NULL) {
+    if (p == nullptr) {
         return " has no machine";
     }
     if (boot_is_asking(p)) {
@@ -301,7 +301,7 @@ void convergence_show(const struct cluster *c, char *text, size_t size)
             (size_t)snprintf(text + used, size - used, "%s n%" PRIu64 "%c%s",
                              i > 0 ? "," : "", s->servers[i].id,
                              "lvJLD"[s->servers[i].role], describe_activity(p));
-        if (p != NULL && used < size) {
+        if (p != nullptr && used < size) {
             used += (size_t)snprintf(text + used, size - used,
                                      " log %" PRIu64 " applied %" PRIu64,
                                      p->submitted.last, p->applied);

@@ -50,7 +50,7 @@ static bool is_intact(const struct cluster *c, const struct process *p)
     const struct seen_config *config =
         configs_at(&c->oracle.configs, h, h->last);
 
-    return !corruption_is_unrepaired(p) && config != NULL &&
+    return !corruption_is_unrepaired(p) && config != nullptr &&
            !seen_config_is_joint(config) && seen_config_votes(config, p->id) &&
            history_holds(&p->durable, h->last, &h->entries[h->last]);
 }
@@ -387,7 +387,7 @@ static bool is_member(const struct cluster *c, const struct process *p)
     const struct seen_config *config =
         configs_at(&c->oracle.configs, h, h->last);
 
-    return config != NULL && seen_config_names(config, p->id) &&
+    return config != nullptr && seen_config_names(config, p->id) &&
            p->durable.last > 0;
 }
 
@@ -433,10 +433,10 @@ static bool corrupt_entry(struct process *p, const struct raft_entry *e)
     const uint8_t *bytes = disk_file_bytes(p->disk, names[RAFT]), *at;
     long size = disk_file_size(p->disk, names[RAFT]);
 
-    if (size <= 0 || e == NULL || e->size < 8 ||
+    if (size <= 0 || e == nullptr || e->size < 8 ||
         (p->corruption.log && !p->corruption.entry) ||
         disk_unsynced(p->disk, names[RAFT]) > 0 ||
-        (at = memmem(bytes, (size_t)size, e->data, e->size)) == NULL) {
+        (at = memmem(bytes, (size_t)size, e->data, e->size)) == nullptr) {
         return false;
     }
     disk_flip_bit(p->disk, names[RAFT],
@@ -508,7 +508,7 @@ static void move_wal(struct process *p)
     if (process_is_up(p) && p->bad_disk_until_us == 0) {
         threads_enter(p);
         (void)raft_store_checkpoint(p->start->dir.store, true);
-        threads_enter(NULL);
+        threads_enter(nullptr);
     }
 }
 
@@ -569,7 +569,7 @@ static bool is_one_of_three(const struct cluster *c, const struct process *p)
     const struct seen_config *now = configs_at(&c->oracle.configs, h, h->last);
     unsigned n = 0;
 
-    for (unsigned i = 0; now != NULL && i < now->n; i++) {
+    for (unsigned i = 0; now != nullptr && i < now->n; i++) {
         n += now->servers[i].role != RAFT_LEARNER;
     }
     return n >= 3 && !seen_config_is_joint(now) &&
@@ -579,8 +579,8 @@ static bool is_one_of_three(const struct cluster *c, const struct process *p)
 /* A member that sends a snapshot would pass its diverged state on. */
 static bool snapshots_are_idle(const struct process *p)
 {
-    return p->daemon->snapshots->copy == NULL &&
-           p->daemon->snapshots->incoming == NULL &&
+    return p->daemon->snapshots->copy == nullptr &&
+           p->daemon->snapshots->incoming == nullptr &&
            LIST_EMPTY(&p->daemon->snapshots->transfers);
 }
 

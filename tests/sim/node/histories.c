@@ -103,7 +103,7 @@ static void record_open_txns(struct cluster *c)
 
         if (op->kind == OP_TXN && op->end != OP_DONE &&
             op->end != OP_REJECTED && !has_parts(c, op->attempt)) {
-            txn_record_parts(c, op->attempt, txn_build(c, op, &arena), NULL);
+            txn_record_parts(c, op->attempt, txn_build(c, op, &arena), nullptr);
             arena_reset(&arena);
         }
     }

@@ -66,7 +66,7 @@ static bool is_learner(const struct process *p)
             return false;
         }
     }
-    return member_of(p) != NULL;
+    return member_of(p) != nullptr;
 }
 
 static bool is_read_replica(const struct process *p)
@@ -88,7 +88,7 @@ static bool has_other_source(const struct process *p)
         const struct process *q = &c->processes[i];
 
         if (!q->limits.lacks_space_to_send && process_is_up(q) &&
-            member_of(q) != NULL && !q->corruption.diverged &&
+            member_of(q) != nullptr && !q->corruption.diverged &&
             q->applied >= p->saved) {
             return true;
         }
@@ -103,7 +103,7 @@ bool limits_have_space(const struct process *p, const char *name)
     if (strncmp(name, "snapshot", strlen("snapshot")) != 0) {
         return true;
     }
-    if (p->daemon != NULL && p->daemon->snapshots->incoming != NULL) {
+    if (p->daemon != nullptr && p->daemon->snapshots->incoming != nullptr) {
         return !p->limits.lacks_space_to_receive || !is_learner(p);
     }
     if (!p->limits.lacks_space_to_send) {
@@ -144,7 +144,7 @@ static void check_promotion(const struct process *p)
     }
     if (s->index <= c->model.index &&
         model_at(&c->model, "c/n", c->model.outcomes[s->index].revision) !=
-            NULL) {
+            nullptr) {
         oracle_fail(&c->oracle,
                     "C8: n%" PRIu64 " was too small when it was added, and "
                     "is promoted",
@@ -166,7 +166,7 @@ bool limits_tick(struct process *p)
         return true;
     }
     check_health(p);
-    if (p->limits.memory_quota_bytes == TINY_BYTES && member_of(p) != NULL &&
+    if (p->limits.memory_quota_bytes == TINY_BYTES && member_of(p) != nullptr &&
         !is_learner(p)) {
         check_promotion(p);
         enlarge(p);
@@ -220,7 +220,7 @@ static bool is_a_voter_full(const struct cluster *c)
     for (unsigned i = 0; i < c->n_slots; i++) {
         const struct process *p = &c->processes[i];
 
-        if (process_is_up(p) && member_of(p) != NULL && !is_learner(p) &&
+        if (process_is_up(p) && member_of(p) != nullptr && !is_learner(p) &&
             (is_near(applier_memory_bytes(p->applier),
                      p->limits.memory_quota_bytes) ||
              is_near(statedb_data_bytes(p->start->dir.statedb) +
@@ -244,13 +244,13 @@ static bool is_too_small(const struct process *p)
  * stopped. */
 static bool is_settled(const struct cluster *c)
 {
-    if (!cluster_has_no_open_op(c) || !convergence_is_reached(c, NULL, 0)) {
+    if (!cluster_has_no_open_op(c) || !convergence_is_reached(c, nullptr, 0)) {
         return false;
     }
     for (unsigned i = 0; i < c->n_slots; i++) {
         const struct process *p = &c->processes[i];
 
-        if (process_is_up(p) && member_of(p) != NULL &&
+        if (process_is_up(p) && member_of(p) != nullptr &&
             (p->saved != p->applied || is_too_small(p))) {
             return false;
         }
@@ -295,7 +295,7 @@ static void request(struct cluster *c, struct op op, uint64_t bound_us,
                         when,
                         status_text(c->attempts[done->attempt].answer.status));
         }
-        cluster_run_until(c, cluster_now(c) + RETRY_US, NULL);
+        cluster_run_until(c, cluster_now(c) + RETRY_US, nullptr);
     }
 }
 
@@ -350,7 +350,7 @@ void limits_check(struct cluster *c, uint64_t bound_us)
     }
     c->requests_over = true;
     /* A write of a client that has given up may still be in the network. */
-    cluster_run_until(c, cluster_now(c) + c->options.net.spike_max_us, NULL);
+    cluster_run_until(c, cluster_now(c) + c->options.net.spike_max_us, nullptr);
     cluster_expect(c, bound_us, is_settled, claim);
     if (is_a_voter_full(c)) {
         c->stats.quotas_freed++;

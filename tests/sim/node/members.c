@@ -153,7 +153,7 @@ static bool has_quorum_without(const struct cluster *c,
             is_lost) {
             voters |= bit(server->id);
         }
-        if (is_lost && m != NULL && m->replaces != 0) {
+        if (is_lost && m != nullptr && m->replaces != 0) {
             removed |= bit(m->replaces);
         }
     }
@@ -187,9 +187,9 @@ bool machines_voters_have_data(const struct cluster *c)
     const struct oracle *o = &c->oracle;
     const struct seen_config *now =
         configs_at(&o->configs, &o->committed, o->committed.last);
-    uint64_t have = holders(c, NULL);
+    uint64_t have = holders(c, nullptr);
 
-    for (unsigned i = 0; now != NULL && i < now->n; i++) {
+    for (unsigned i = 0; now != nullptr && i < now->n; i++) {
         if (seen_config_votes(now, now->servers[i].id) &&
             !(have & bit(now->servers[i].id))) {
             return false;
@@ -203,7 +203,7 @@ static uint64_t leaving(const struct cluster *c)
 {
     uint64_t ids = 0;
 
-    for (const struct change_request *o = c->change_requests; o != NULL;
+    for (const struct change_request *o = c->change_requests; o != nullptr;
          o = o->next) {
         if (o->removes != 0 && cluster_now(c) < o->until_us) {
             ids |= bit(o->removes);
@@ -232,7 +232,7 @@ static bool may_wipe_initial_member(const struct cluster *c,
     int n = __builtin_popcountll(c->wiped_initial_members | bit(p->slot));
 
     return p->slot < c->options.n_nodes && 2 * n < (int)c->options.n_nodes &&
-           c->change_requests == NULL && !is_any_corrupt(c);
+           c->change_requests == nullptr && !is_any_corrupt(c);
 }
 
 /* Never more than a minority, also when pending changes are done. A learner
@@ -249,7 +249,7 @@ static bool all_voters_stay(const struct cluster *c)
 {
     const struct oracle *o = &c->oracle;
     const struct members *ms = applier_member_set(c->reference);
-    uint64_t have = holders(c, NULL), voters = 0;
+    uint64_t have = holders(c, nullptr), voters = 0;
     const struct seen_config *now =
         configs_at(&o->configs, &o->committed, o->committed.last);
 
@@ -276,7 +276,7 @@ bool machines_have_quorum_without(const struct cluster *c,
     uint64_t have = holders(c, p);
     unsigned n_voters = 0;
 
-    for (unsigned i = 0; now != NULL && i < now->n; i++) {
+    for (unsigned i = 0; now != nullptr && i < now->n; i++) {
         n_voters += now->servers[i].role == RAFT_VOTER &&
                     (have & bit(now->servers[i].id));
     }
@@ -305,7 +305,7 @@ static bool may_remove(const struct cluster *c, raft_id id)
 {
     return !is_any_corrupt(c) &&
            (cluster_now(c) >= c->loss_is_known_us ||
-            can_do_with(c, holders(c, NULL), leaving(c) | bit(id)));
+            can_do_with(c, holders(c, nullptr), leaving(c) | bit(id)));
 }
 
 /*
@@ -393,7 +393,7 @@ void machines_move(struct cluster *c, struct process *p, raft_id id)
 
     (void)snprintf(url, sizeof url, "%s", c->machines[p->slot].peer_urls[0]);
     next_url(url);
-    if (!p->in_use || (p->id != 0 && p->id != id) || m == NULL) {
+    if (!p->in_use || (p->id != 0 && p->id != id) || m == nullptr) {
         return; /* that member is gone */
     }
     if (strcmp(m->peer_urls[0], url) !=
@@ -426,7 +426,7 @@ static unsigned machine_at(struct cluster *c, raft_id id)
 {
     const struct process *p = cluster_member(c, id);
 
-    return p != NULL ? p->slot : 0;
+    return p != nullptr ? p->slot : 0;
 }
 
 static void record(struct cluster *c, enum change_kind kind)
@@ -453,7 +453,7 @@ static void end(struct change_request *o, bool ok, bool is_certain,
           : is_certain ? "refused: "
                        : "outcome unknown: ",
           ok             ? ""
-          : text != NULL ? text
+          : text != nullptr ? text
                          : "",
           o->slot < 0 ? "" : ", a machine waits");
     if (ok) {
@@ -487,7 +487,7 @@ static void changed(struct node_proposal *p, enum status st,
         (struct change_request *)((char *)p -
                                   offsetof(struct change_request, proposal));
 
-    end(o, st == ST_OK && result != NULL, result != NULL, status_text(st));
+    end(o, st == ST_OK && result != nullptr, result != nullptr, status_text(st));
 }
 
 static struct change_request *change_new(struct cluster *c,
@@ -513,7 +513,7 @@ static struct change_request *change_new(struct cluster *c,
 
 void member_changes_release(struct cluster *c)
 {
-    while (c->change_requests != NULL) {
+    while (c->change_requests != nullptr) {
         struct change_request *o = c->change_requests;
 
         c->change_requests = o->next;
@@ -673,7 +673,7 @@ void member_change_request(struct cluster *c)
         submit_change(
             c, p, (enum change_kind)cluster_between(c, 0, CHANGE_KINDS - 1));
         process_wake(p);
-        threads_enter(NULL);
+        threads_enter(nullptr);
     }
 }
 
@@ -741,7 +741,7 @@ void member_changes_clean_up(struct cluster *c)
     raft_id id = draw_lost(c);
 
     correct_flags(c);
-    for (const struct change_request *o = c->change_requests; o != NULL;
+    for (const struct change_request *o = c->change_requests; o != nullptr;
          o = o->next) {
         if (!o->over) {
             return;
@@ -753,6 +753,6 @@ void member_changes_clean_up(struct cluster *c)
               id);
         remove_member(c, p, id);
         process_wake(p);
-        threads_enter(NULL);
+        threads_enter(nullptr);
     }
 }

@@ -144,7 +144,7 @@ static uint64_t held_since_us(struct cluster *c, const struct op *op)
     (void)snprintf(key, sizeof key, "%s/%" PRIx64, op->key,
                    (uint64_t)op->lease);
     pair = model_at(&c->model, key, c->model.revision);
-    for (size_t i = 0; pair != NULL && i < c->elections.n; i++) {
+    for (size_t i = 0; pair != nullptr && i < c->elections.n; i++) {
         if (c->elections.hold_periods[i].token == pair->create_revision) {
             c->stats.timed_grants++;
             return c->elections.hold_periods[i].begin_us;

@@ -31,7 +31,7 @@ static void record_write(struct process *p, struct history *h,
 {
     struct oracle *o = &p->cluster->oracle;
 
-    if (b->restore != NULL) {
+    if (b->restore != nullptr) {
         if (b->restore->index > o->committed.last ||
             o->committed.entries[b->restore->index].term != b->restore->term) {
             oracle_fail(o,
@@ -55,7 +55,7 @@ static void writing(struct process *p, const struct raft_store_batch *batches,
     history_copy(&p->maybe, &p->durable);
     p->has_maybe = true;
     for (size_t i = 0; i < n; i++) {
-        if (p->daemon == NULL && batches[i].n_entries > 0) {
+        if (p->daemon == nullptr && batches[i].n_entries > 0) {
             cluster_record_bootstrap(p->cluster, p, &batches[i].entries[0]);
         }
         record_write(p, &p->maybe, &batches[i]);
@@ -89,7 +89,7 @@ __wrap_raft_store_write(struct raft_store *s,
     struct process *p = threads_current();
     enum raft_store_status st;
 
-    if (p == NULL || !p->is_log_observed) {
+    if (p == nullptr || !p->is_log_observed) {
         return __real_raft_store_write(s, batches, n);
     }
     writing(p, batches, n);
@@ -108,7 +108,7 @@ __wrap_raft_store_fill(struct raft_store *s, const struct raft_store_content *c)
     struct process *p = threads_current();
     enum raft_store_status st;
 
-    if (p == NULL || !p->is_log_observed || p->start->dir.has_log) {
+    if (p == nullptr || !p->is_log_observed || p->start->dir.has_log) {
         return __real_raft_store_fill(s, c);
     }
     writing(p, &first, 1);
@@ -125,9 +125,9 @@ static void record_batch(struct process *p, const struct raft_ready *rd)
     struct raft_hard_state hard_state = rd->hard_state;
     struct raft_store_batch b = {
         .truncate_from = rd->truncate_from,
-        .hard_state = rd->hard_state_changed ? &hard_state : NULL,
+        .hard_state = rd->hard_state_changed ? &hard_state : nullptr,
         .restore = rd->restore};
-    bool may_change_voters = rd->truncate_from != 0 || rd->restore != NULL;
+    bool may_change_voters = rd->truncate_from != 0 || rd->restore != nullptr;
 
     validate_raft_submit(o->raft_spec, p->id, rd);
     record_write(p, &p->submitted, &b);
@@ -145,7 +145,7 @@ static void record_batch(struct process *p, const struct raft_ready *rd)
         staleness_suspect_reports(p, cluster_now(p->cluster));
     }
     bounds_record_log(p);
-    if (rd->restore != NULL) {
+    if (rd->restore != nullptr) {
         p->log_prev = rd->restore->index;
         p->cluster->stats.restores++;
         TRACE(p->cluster,
@@ -381,7 +381,7 @@ void observe_state(struct process *p)
 
 void observe_node(struct process *p)
 {
-    if (!p->dying && p->node != NULL && !p->cluster->oracle.failed) {
+    if (!p->dying && p->node != nullptr && !p->cluster->oracle.failed) {
         look_at_commit(p);
         look_at_role(p);
         oracle_uses_config(&p->cluster->oracle, p->id, &p->submitted,

@@ -58,10 +58,10 @@ void process_init(struct process *p, unsigned slot, struct cluster *c)
 static void stop_parts(struct process *p)
 {
     rpc_server_free(p->clients);
-    p->clients = NULL;
+    p->clients = nullptr;
     rpc_server_free(p->server);
-    p->server = NULL;
-    if (p->daemon != NULL) {
+    p->server = nullptr;
+    if (p->daemon != nullptr) {
         requests_stop_cursors(p);
         daemon_stop(p->daemon, !p->dying);
     }
@@ -69,19 +69,19 @@ static void stop_parts(struct process *p)
 
 static void free_parts(struct process *p)
 {
-    if (p->daemon != NULL) {
+    if (p->daemon != nullptr) {
         daemon_free(p->daemon); /* requests that wait get their answers */
     }
-    p->daemon = NULL;
-    p->node = NULL;
+    p->daemon = nullptr;
+    p->node = nullptr;
     requests_drop(p);
     start_free(p->start);
-    p->start = NULL;
+    p->start = nullptr;
     trust_free(p->trust);
-    p->trust = NULL;
-    p->applier = NULL;
+    p->trust = nullptr;
+    p->applier = nullptr;
     calls_loop_free(p->loop);
-    p->loop = NULL;
+    p->loop = nullptr;
     p->n_workers = 0;
 }
 
@@ -93,14 +93,14 @@ static void clear(struct process *p)
 {
     threads_enter(p);
     p->dying = p->gone = true;
-    if (p->server != NULL) {
+    if (p->server != nullptr) {
         stop_parts(p);
     }
     free_parts(p);
     p->is_over = false;
     p->iteration_due = p->failed = p->dying = p->gone = false;
     p->generation++;
-    threads_enter(NULL);
+    threads_enter(nullptr);
 }
 
 static void forget(struct history *h)
@@ -128,7 +128,7 @@ static void forget_unfinished_log(struct process *p)
 
 void process_clean(struct process *p)
 {
-    ASSERT(p->loop == NULL);
+    ASSERT(p->loop == nullptr);
     if (p->id != 0) {
         history_copy(&p->cluster->gone[p->id - 1], &p->durable);
     }
@@ -173,12 +173,12 @@ void process_release(struct process *p)
 
 bool process_is_up(const struct process *p)
 {
-    return p->node != NULL;
+    return p->node != nullptr;
 }
 
 bool process_is_running(const struct process *p)
 {
-    return p->loop != NULL;
+    return p->loop != nullptr;
 }
 
 bool process_leads(const struct process *p)
@@ -502,7 +502,7 @@ void process_tick(struct process *p)
 {
     enum peers_rejection verdict;
 
-    if (p->daemon == NULL) {
+    if (p->daemon == nullptr) {
         boot_step(p);
         return;
     }

@@ -54,7 +54,7 @@ static struct process *find_leader_after(struct cluster *c, raft_term term)
             return p;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static bool all_follow(const struct cluster *c, const struct process *leader)
@@ -112,7 +112,7 @@ static void check_failover(struct cluster *c)
     struct slow_failover *f = &c->slow_failover;
     uint64_t took_us = cluster_now(c) - f->began_us;
 
-    if (find_leader_after(c, f->old_term) != NULL) {
+    if (find_leader_after(c, f->old_term) != nullptr) {
         TRACE(c, "the failover took %" PRIu64 " of at most %" PRIu64 " us",
               took_us, bound_us(f));
         c->stats.slow_failovers++;
@@ -133,7 +133,7 @@ void slow_quorum_inject(struct cluster *c)
 
     if (c->slow_failover.old_term != 0) {
         check_failover(c);
-    } else if (leader != NULL && all_follow(c, leader)) {
+    } else if (leader != nullptr && all_follow(c, leader)) {
         if (c->slow_failover.batch_us == 0) {
             slow_down_disks(c);
         } else if (cluster_chance(c, 200000)) {

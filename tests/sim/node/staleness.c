@@ -77,7 +77,7 @@ static bool is_behind_each_quorum(const struct process *p, uint64_t bound_us)
 
         if (config->servers[i].role != RAFT_LEARNER) {
             n_voters++;
-            n_ahead += q != NULL && process_is_up(q) &&
+            n_ahead += q != nullptr && process_is_up(q) &&
                        is_older(c, &q->applied_times, next, age_us);
         }
     }

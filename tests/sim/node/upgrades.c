@@ -33,7 +33,7 @@ static void check_first_use(struct cluster *c, raft_index index)
     c->stats.levels_used++;
     for (unsigned i = 0; i < c->options.n_nodes; i++) {
         if (!c->processes[i].was_upgraded &&
-            members_find(ms, c->machines[i].id) != NULL) {
+            members_find(ms, c->machines[i].id) != nullptr) {
             oracle_fail(&c->oracle,
                         "J9: entry %" PRIu64
                         " has the next level, and n%" PRIu64

@@ -188,7 +188,7 @@ static void trace_files(const struct process *p)
 {
     const char *name;
 
-    for (size_t i = 0; (name = disk_file_name(p->disk, i)) != NULL; i++) {
+    for (size_t i = 0; (name = disk_file_name(p->disk, i)) != nullptr; i++) {
         TRACE(p->cluster, "n%" PRIu64 " has %s: %ld bytes", p->id, name,
               disk_file_size(p->disk, name));
     }
@@ -280,7 +280,7 @@ static void retry_until_ok(struct cluster *c, struct op op, uint64_t bound_us,
                         "F7: the volumes were full, but not: %s: %s", claim,
                         status_text(st));
         }
-        cluster_run_until(c, cluster_now(c) + 500000, NULL);
+        cluster_run_until(c, cluster_now(c) + 500000, nullptr);
     }
 }
 
@@ -298,7 +298,7 @@ static void fill(struct cluster *c, uint64_t bound_us)
            c->volumes.bulk_bytes < end_bytes) {
         st = run_op(c, bulk_put(c));
         if (st == ST_NO_SPACE) {
-            cluster_run_until(c, cluster_now(c) + RECOVERY_US, NULL);
+            cluster_run_until(c, cluster_now(c) + RECOVERY_US, nullptr);
             st = run_op(c, bulk_put(c));
         }
         end_us = st == ST_OK ? cluster_now(c) + bound_us : end_us;
@@ -311,7 +311,7 @@ static void maybe_restart(struct cluster *c)
     if (cluster_chance(c, 600000)) {
         return;
     }
-    cluster_run_until(c, cluster_now(c) + cluster_between(c, 0, 1500000), NULL);
+    cluster_run_until(c, cluster_now(c) + cluster_between(c, 0, 1500000), nullptr);
     for (unsigned i = 0; i < c->n_slots && !c->oracle.failed; i++) {
         struct process *p = &c->processes[i];
 

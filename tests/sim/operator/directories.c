@@ -279,7 +279,7 @@ bool directories_shuffle(struct scenario *s)
                         s, 0, scenario_one_in(s, 2) ? SECOND_US : 2 * CALL_US));
     }
     is_intact = return_all(&x) && !x.may_have_changed;
-    s->shuffle = NULL;
+    s->shuffle = nullptr;
     s->members = x.members;
     s->allows_split_brain = s->avoids_other_clusters = false;
     FOR_MACHINES (m, s, is_intact ? x.members : 0) {

@@ -49,11 +49,11 @@ void fork_oracle_free(struct fork_oracle *l)
     struct fact *f = l->facts, *next;
 
     HASH_CLEAR(hh, l->facts);
-    for (; f != NULL; f = next) {
+    for (; f != nullptr; f = next) {
         next = f->hh.next;
         free(f);
     }
-    while (l->specs != NULL) {
+    while (l->specs != nullptr) {
         struct cluster_spec *spec = l->specs;
 
         l->specs = spec->next;
@@ -68,10 +68,10 @@ static struct raft_validator *raft_spec_of(struct scenario *s,
 {
     struct cluster_spec *spec = s->fork_oracle->specs;
 
-    while (spec != NULL && spec->cluster_id != cluster_id) {
+    while (spec != nullptr && spec->cluster_id != cluster_id) {
         spec = spec->next;
     }
-    if (spec == NULL) {
+    if (spec == nullptr) {
         spec = mem_alloc(1, sizeof *spec);
         *spec = (struct cluster_spec){cluster_id,
                                       validate_raft_new(&s->cluster->oracle),
@@ -110,7 +110,7 @@ static bool record(const struct machine *m, struct fact_key key, uint64_t value)
 {
     struct fact *f = find(m, key);
 
-    if (f == NULL) {
+    if (f == nullptr) {
         f = mem_alloc(1, sizeof *f);
         f->key = key;
         f->value = value;
@@ -134,7 +134,7 @@ static void check_bootstrap(struct machine *m, const struct raft_entry *last)
     struct scenario *s = m->scenario;
     struct fact_key key = key_of(m, BOOTSTRAP, 0, 0);
 
-    s->stats.split_brains += find(m, key) == NULL && !(s->members & set_of(m));
+    s->stats.split_brains += find(m, key) == nullptr && !(s->members & set_of(m));
     if (!record(m, key, last->checksum)) {
         SCENARIO_FAIL(s,
                       "R2: n%u starts in a new cluster that has the id of an "
@@ -183,9 +183,9 @@ static bool conflicts_with_leader(const struct machine *m)
 
     FOR_MACHINES (other, m->scenario, ALL_MACHINES) {
         const struct process *p = other->process;
-        const struct raft *r = process_is_up(p) ? node_raft(p->node) : NULL;
+        const struct raft *r = process_is_up(p) ? node_raft(p->node) : nullptr;
 
-        if (r != NULL && p->flags.cluster_id == m->process->flags.cluster_id &&
+        if (r != nullptr && p->flags.cluster_id == m->process->flags.cluster_id &&
             p->flags.member_id == raft_leader(own) &&
             raft_current_term(r) == raft_current_term(own) &&
             raft_has_committed_in_term(r) && i >= raft_first_index(r)) {
@@ -232,7 +232,7 @@ static void check_entry(struct machine *m, const struct raft_entry *e)
         record_prefix(m, e);
         m->scenario->stats.forks +=
             !record(m, key_of(m, ENTRY, e->index, e->term), e->checksum);
-    } else if (find(m, key_of(m, PREFIX, e->index, e->checksum)) == NULL) {
+    } else if (find(m, key_of(m, PREFIX, e->index, e->checksum)) == nullptr) {
         SCENARIO_FAIL(m->scenario,
                       "R3: n%u appends entry %" PRIu64 " of term %" PRIu64
                       " after entries of another history",

@@ -66,13 +66,13 @@ static void retry_until_ok(struct scenario *s, unsigned set,
     while (!scenario_has_failed(s)) {
         struct machine *m = query_draw_machine(s, set);
 
-        if (m != NULL && attempt(m, context)) {
+        if (m != nullptr && attempt(m, context)) {
             return;
         }
         if (cluster_now(s->cluster) >= end_us) {
             give_up(s, claim);
         }
-        (void)scenario_wait(s, SECOND_US / 2, NULL);
+        (void)scenario_wait(s, SECOND_US / 2, nullptr);
     }
 }
 
@@ -108,7 +108,7 @@ static bool has_all_voters(struct scenario *s, const struct machine *m)
         const struct member *listed =
             members_find(ms, other->process->flags.member_id);
 
-        if (listed == NULL || listed->is_learner) {
+        if (listed == nullptr || listed->is_learner) {
             return false;
         }
     }
@@ -138,7 +138,7 @@ void guide_expect_health(struct scenario *s)
     users_expect_progress(s);
     expect(s, users_have_progressed, "a put succeeds, and locks are granted");
     FOR_MACHINES (m, s, s->members) {
-        retry_until_ok(s, set_of(m), check_writes, NULL,
+        retry_until_ok(s, set_of(m), check_writes, nullptr,
                        "each member serves a read");
     }
     TRACE(s->cluster, "the cluster is healthy");
@@ -239,7 +239,7 @@ static void add_to_list(struct scenario *s, struct machine *m)
  * the addition yet. */
 static void wait_until_applied(struct scenario *s)
 {
-    (void)scenario_wait(s, 10 * SECOND_US, NULL);
+    (void)scenario_wait(s, 10 * SECOND_US, nullptr);
 }
 
 void guide_begin_add(struct scenario *s, struct machine *m)
@@ -488,7 +488,7 @@ void guide_restore_backup(struct scenario *s, unsigned backup, unsigned set)
     users_record_restored_data(s, s->backups[backup].revision);
     users_promise_backup(s, backup);
     if (set_size(set) == 1 && scenario_one_in(s, 2)) {
-        empty = restore_among_empty(s, backup, scenario_next(s, set, NULL));
+        empty = restore_among_empty(s, backup, scenario_next(s, set, nullptr));
     } else {
         restore_file(s, &s->backups[backup], set, false);
     }
@@ -555,7 +555,7 @@ void guide_migrate(struct scenario *s, unsigned set)
     if (scenario_has_failed(s)) {
         return;
     }
-    (void)scenario_wait(s, scenario_between(s, 0, 5 * SECOND_US), NULL);
+    (void)scenario_wait(s, scenario_between(s, 0, 5 * SECOND_US), nullptr);
     TRACE(s->cluster, "the operator restores with --keep-revisions");
     s->stats.migrations++;
     stop_all(s);

@@ -26,7 +26,7 @@
 static void pass_time(struct scenario *s, uint64_t min_s, uint64_t max_s)
 {
     (void)scenario_wait(
-        s, scenario_between(s, min_s * SECOND_US, max_s * SECOND_US), NULL);
+        s, scenario_between(s, min_s * SECOND_US, max_s * SECOND_US), nullptr);
 }
 
 /* Members crash, or lag behind others. */
@@ -177,7 +177,7 @@ static void force_by_mistake(struct scenario *s)
     s->allows_split_brain = true;
     m->forces = m->is_new = true;
     pawld_enable(m);
-    (void)scenario_wait(s, OBSERVATION_US, NULL);
+    (void)scenario_wait(s, OBSERVATION_US, nullptr);
     guide_rejoin(s, m, s->members | set_of(m));
     s->allows_split_brain = false;
 }
@@ -206,7 +206,7 @@ static void restore_by_mistake(struct scenario *s)
     pawld_enable(m);
     disturb(s);
     net_heal(&s->cluster->net);
-    (void)scenario_wait(s, OBSERVATION_US, NULL);
+    (void)scenario_wait(s, OBSERVATION_US, nullptr);
     if (!m->is_new) {
         SCENARIO_FAIL(s, "R2: n%u has started a cluster beside its own",
                       m->number);
@@ -291,9 +291,9 @@ static void start_unnoticed(struct scenario *s, unsigned wiped,
     s->members = survivors;
     s->allows_split_brain = true;
     start_machines(s, wiped);
-    (void)scenario_wait(s, OBSERVATION_US, NULL);
+    (void)scenario_wait(s, OBSERVATION_US, nullptr);
     start_machines(s, survivors);
-    (void)scenario_wait(s, OBSERVATION_US, NULL);
+    (void)scenario_wait(s, OBSERVATION_US, nullptr);
 }
 
 /* Any set of members is reinstalled, and started with its old flags. */
@@ -310,13 +310,13 @@ static void wipe(struct scenario *s)
         pawld_wipe(m);
         s->members &= rejoins_by_itself(m, old, survivors) ? ~0u : ~set_of(m);
     }
-    (void)scenario_wait(s, INSTALLATION_US, NULL);
+    (void)scenario_wait(s, INSTALLATION_US, nullptr);
     if (survivors == 0 || scenario_one_in(s, 4)) {
         start_unnoticed(s, wiped, survivors);
     } else {
         start_machines(s, wiped);
     }
-    (void)scenario_wait(s, OBSERVATION_US, NULL);
+    (void)scenario_wait(s, OBSERVATION_US, nullptr);
     if (set_size(survivors) < quorum_of(old)) {
         s->members = old;
         recover(s, survivors);
@@ -352,7 +352,7 @@ static void lose_log(struct scenario *s)
     s->stats.lost_logs++;
     pawld_lose_log(m);
     m->initial_cluster |= s->members;
-    (void)scenario_wait(s, INSTALLATION_US, NULL);
+    (void)scenario_wait(s, INSTALLATION_US, nullptr);
     pawld_enable(m);
 }
 
@@ -438,7 +438,7 @@ static unsigned draw_quorum_with(struct scenario *s, const struct machine *m)
 static void expect_conflicts_to_end(struct scenario *s)
 {
     run_only(s, s->members);
-    (void)scenario_wait(s, OBSERVATION_US, NULL);
+    (void)scenario_wait(s, OBSERVATION_US, nullptr);
     if (!scenario_wait(s, OBSERVATION_US, fork_oracle_has_no_conflict)) {
         SCENARIO_FAIL(s,
                       "R3: a member runs with another history than its leader");
@@ -528,15 +528,15 @@ static void roll_back_initial_members(struct scenario *s)
     FOR_MACHINES (m, s, initial_members) {
         pawld_roll_back(m);
     }
-    (void)scenario_wait(s, INSTALLATION_US, NULL);
+    (void)scenario_wait(s, INSTALLATION_US, nullptr);
     start_machines(s, initial_members);
     if (scenario_one_in(s, 2)) {
         /* The peers connect while they have no leader. */
         separate(s, initial_members);
-        (void)scenario_wait(s, OBSERVATION_US, NULL);
+        (void)scenario_wait(s, OBSERVATION_US, nullptr);
         net_heal(&s->cluster->net);
     }
-    (void)scenario_wait(s, OBSERVATION_US, NULL);
+    (void)scenario_wait(s, OBSERVATION_US, nullptr);
     expect_one_history(s, initial_members, s->members & ~initial_members);
     restore(s, 0);
 }
@@ -571,7 +571,7 @@ static void roll_back_sole_voter(struct scenario *s)
     s->is_rolled_back = true;
     s->avoided_machines = set_of(m);
     pawld_roll_back(m);
-    (void)scenario_wait(s, INSTALLATION_US, NULL);
+    (void)scenario_wait(s, INSTALLATION_US, nullptr);
     net_isolate(&s->cluster->net, m->process->slot);
     pawld_enable(m);
     for (uint64_t n = scenario_between(s, 0, 4); n > 0; n--) {
@@ -579,7 +579,7 @@ static void roll_back_sole_voter(struct scenario *s)
         pass_time(s, 2, 6);
     }
     net_heal(&s->cluster->net);
-    (void)scenario_wait(s, OBSERVATION_US, NULL);
+    (void)scenario_wait(s, OBSERVATION_US, nullptr);
     expect_one_history(s, set_of(m), s->members & ~set_of(m));
     FOR_MACHINES (other, s, s->members & ~set_of(m)) {
         if (other->is_rejected) {

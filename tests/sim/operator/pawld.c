@@ -67,7 +67,7 @@ static void parse_flags(struct machine *m, const char *restore_from,
     if (m->forces) {
         ADD_FLAG(&line, "--force-new-cluster");
     }
-    if (restore_from != NULL) {
+    if (restore_from != nullptr) {
         ADD_FLAG(&line, "--restore-from=%s", restore_from);
     }
     if (keeps_revisions) {
@@ -209,19 +209,19 @@ static void start(struct machine *m)
     };
 
     threads_enter(p);
-    parse_flags(m, NULL, false);
+    parse_flags(m, nullptr, false);
     ASSERT(peer_key_load(&p->key, p->root) == 0);
     config.incarnation = p->incarnation = rng_next(&p->cluster->rng) | 1;
     config.loop = p->loop = calls_loop(p);
     config.members = p->server = rpc_server_new(p->loop, &limits);
-    config.trust = p->trust = trust_new(NULL, &p->key, m->scenario->has_ca);
+    config.trust = p->trust = trust_new(nullptr, &p->key, m->scenario->has_ca);
     p->start = start_new(&config);
     if (m->scenario->has_faults &&
         cluster_chance(p->cluster, p->cluster->options.start_crash)) {
         disk_stop_at(p->disk, scenario_between(m->scenario, 1, 600));
     }
     continue_start(m);
-    threads_enter(NULL);
+    threads_enter(nullptr);
 }
 
 /* ---- what the operator does ---------------------------------------------- */
@@ -275,9 +275,9 @@ void pawld_lose_log(struct machine *m)
     TRACE(p->cluster, "n%u gets its old key", m->number);
     key.is_saved = false;
     threads_enter(p);
-    ASSERT(markers_write_bootstrap(p->root, marker) == NULL);
+    ASSERT(markers_write_bootstrap(p->root, marker) == nullptr);
     ASSERT(peer_key_save(&key, p->root) == 0);
-    threads_enter(NULL);
+    threads_enter(nullptr);
     validate_identity_lose_log(p);
 }
 
@@ -288,8 +288,8 @@ void pawld_init(struct machine *m)
     TRACE(p->cluster, "the operator runs pawld --init on n%u", m->number);
     m->scenario->stats.inits++;
     threads_enter(p);
-    ASSERT(markers_write_init(p->root) == NULL);
-    threads_enter(NULL);
+    ASSERT(markers_write_init(p->root) == nullptr);
+    threads_enter(nullptr);
     validate_identity_init(p);
 }
 
@@ -310,7 +310,7 @@ void pawld_restore(struct machine *m, const char *path, bool keeps_revisions)
         SCENARIO_FAIL(m->scenario, "R4: the restore on n%u fails: %s",
                       m->number, p->exit_message);
     }
-    threads_enter(NULL);
+    threads_enter(nullptr);
 }
 
 void pawld_take_image(struct machine *m)
@@ -345,7 +345,7 @@ void pawld_roll_back(struct machine *m)
     TRACE(p->cluster, "the disk of n%u is rolled back to its copy", m->number);
     fork_oracle_record_rollback(m->scenario);
     disk_free(replace_disk(m, m->image));
-    m->image = NULL;
+    m->image = nullptr;
     validate_identity_roll_back(p);
 }
 
@@ -360,8 +360,8 @@ void pawld_exchange(struct machine *m, struct data_directory *other)
     struct data_directory next = *other;
 
     TRACE(c, "n%u puts its directory aside, and gets %s", m->number,
-          next.disk != NULL ? "the one that was there" : "an empty one");
-    if (next.disk == NULL) {
+          next.disk != nullptr ? "the one that was there" : "an empty one");
+    if (next.disk == nullptr) {
         next = (struct data_directory){.disk = empty_disk(c), .is_new = true};
     }
     *other = (struct data_directory){replace_disk(m, next.disk), m->is_new,
@@ -453,7 +453,7 @@ static void leave(struct machine *m, bool survived, bool needs_iteration)
             process_wake(p);
         }
     }
-    threads_enter(NULL);
+    threads_enter(nullptr);
 }
 
 void pawld_run(struct machine *m, void (*fn)(void *context), void *context)

@@ -20,7 +20,7 @@ struct machine *query_draw_machine(struct scenario *s, unsigned set)
 
         serving |= pawld_serves(m) && !is_avoided ? set_of(m) : 0;
     }
-    return serving != 0 ? scenario_draw_machine(s, serving) : NULL;
+    return serving != 0 ? scenario_draw_machine(s, serving) : nullptr;
 }
 
 bool query_is_of_real_cluster(const struct query *q)
@@ -39,7 +39,7 @@ static void ended(struct client_call *a, enum grpc_code code, const char *text,
     if (code == GRPC_OK) {
         q->response = protobuf_c_message_unpack(q->type, &q->arena.allocator,
                                                 size, reply);
-        ASSERT(q->response != NULL);
+        ASSERT(q->response != nullptr);
         if (!query_is_of_real_cluster(q) && !s->allows_split_brain) {
             SCENARIO_FAIL(s,
                           "R2: n%u serves cluster %" PRIx64
@@ -48,7 +48,7 @@ static void ended(struct client_call *a, enum grpc_code code, const char *text,
                           q->machine->number, q->cluster_id, s->cluster_id);
         }
     }
-    if (q->done != NULL) {
+    if (q->done != nullptr) {
         q->done(q);
     }
 }
@@ -65,15 +65,15 @@ static void send_request(void *context)
     struct process *p = x->query->machine->process;
     struct client_call *a = &x->query->client_call;
 
-    if (strstr(x->path, "KeepAlive") == NULL) {
+    if (strstr(x->path, "KeepAlive") == nullptr) {
         calls_send_request(p, x->path, x->request, a);
         return;
     }
     calls_open_stream(p, x->path, a);
-    if (a->call != NULL) {
+    if (a->call != nullptr) {
         calls_send_on_stream(a, x->request);
     }
-    if (a->call != NULL) {
+    if (a->call != nullptr) {
         calls_half_close(a);
     }
 }
@@ -97,7 +97,7 @@ void query_send(struct query *q, struct machine *m, const char *path,
 
 bool query_is_open(const struct query *q)
 {
-    return q->client_call.call != NULL;
+    return q->client_call.call != nullptr;
 }
 
 static void cancel(void *context)
@@ -114,11 +114,11 @@ void query_cancel(struct query *q)
 
 void query_release(struct query *q)
 {
-    if (q->machine != NULL) {
+    if (q->machine != nullptr) {
         arena_release(&q->arena);
     }
-    q->machine = NULL;
-    q->response = NULL;
+    q->machine = nullptr;
+    q->response = nullptr;
 }
 
 bool query_wait(struct query *q)
@@ -127,8 +127,8 @@ bool query_wait(struct query *q)
 
     while (query_is_open(q) && !scenario_has_failed(s) &&
            cluster_now(s->cluster) < q->sent_us + OPERATOR_TIMEOUT_US) {
-        (void)scenario_wait(s, 1, NULL);
+        (void)scenario_wait(s, 1, nullptr);
     }
     query_cancel(q);
-    return q->response != NULL;
+    return q->response != nullptr;
 }

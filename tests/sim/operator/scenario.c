@@ -43,17 +43,17 @@ unsigned set_of(const struct machine *m)
 struct machine *scenario_next(struct scenario *s, unsigned set,
                               struct machine *m)
 {
-    for (unsigned i = m != NULL ? m->number : 0; i < MACHINES; i++) {
+    for (unsigned i = m != nullptr ? m->number : 0; i < MACHINES; i++) {
         if (set & MACHINE_BIT(i)) {
             return &s->machines[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 struct machine *scenario_draw_machine(struct scenario *s, unsigned set)
 {
-    struct machine *m = NULL;
+    struct machine *m = nullptr;
 
     ASSERT(set != 0);
     for (uint64_t n = scenario_between(s, 1, set_size(set)); n > 0; n--) {
@@ -123,7 +123,7 @@ bool scenario_wait(struct scenario *s, uint64_t us,
     struct event e;
 
     while (!scenario_has_failed(s)) {
-        if (done != NULL && done(s)) {
+        if (done != nullptr && done(s)) {
             return true;
         }
         if (cluster_now(c) >= end_us || !events_take(&c->events, &e)) {
@@ -137,7 +137,7 @@ bool scenario_wait(struct scenario *s, uint64_t us,
 void scenario_disturb(struct scenario *s, uint64_t us)
 {
     s->has_faults = true;
-    (void)scenario_wait(s, us, NULL);
+    (void)scenario_wait(s, us, nullptr);
     s->has_faults = false;
 }
 

@@ -92,7 +92,7 @@ static void on_put(struct query *q)
     struct users *u = s->users;
     int64_t revision;
 
-    if (rs == NULL || !query_is_of_real_cluster(q)) {
+    if (rs == nullptr || !query_is_of_real_cluster(q)) {
         return;
     }
     revision = rs->header->revision;
@@ -156,7 +156,7 @@ static void on_lease(struct query *q)
     struct locker *l = (struct locker *)q;
     const Etcdserverpb__LeaseGrantResponse *rs = q->response;
 
-    if (rs != NULL && query_is_of_real_cluster(q)) {
+    if (rs != nullptr && query_is_of_real_cluster(q)) {
         l->state = LEASED;
         l->lease = rs->id;
         l->expiry_us = q->sent_us + (uint64_t)rs->ttl * SECOND_US;
@@ -199,7 +199,7 @@ static void on_acquire(struct query *q)
     struct scenario *s = scenario_of(q);
     struct users *u = s->users;
 
-    if (rs == NULL || !rs->acquired || !query_is_of_real_cluster(q) ||
+    if (rs == nullptr || !rs->acquired || !query_is_of_real_cluster(q) ||
         now_us(s) >= l->expiry_us) {
         return;
     }
@@ -250,7 +250,7 @@ static void on_renewal(struct query *q)
     struct locker *l = (struct locker *)q;
     const Etcdserverpb__LeaseKeepAliveResponse *rs = q->response;
 
-    if (rs != NULL && query_is_of_real_cluster(q)) {
+    if (rs != nullptr && query_is_of_real_cluster(q)) {
         check_verdict(l, rs->ttl > 0, "renewal");
         if (rs->ttl > 0 && relies_on_lock(scenario_of(q), l)) {
             l->expiry_us = q->sent_us + (uint64_t)rs->ttl * SECOND_US;
@@ -260,9 +260,9 @@ static void on_renewal(struct query *q)
 
 static void on_guarded_put(struct query *q)
 {
-    if ((q->response != NULL || q->status == ST_FENCED) &&
+    if ((q->response != nullptr || q->status == ST_FENCED) &&
         query_is_of_real_cluster(q)) {
-        check_verdict((struct locker *)q, q->response != NULL, "token");
+        check_verdict((struct locker *)q, q->response != nullptr, "token");
     }
 }
 
@@ -332,7 +332,7 @@ static void revoke(struct locker *l, struct machine *m)
 
     rq.id = l->lease;
     l->state = IDLE;
-    l->query.done = NULL;
+    l->query.done = nullptr;
     query_send(&l->query, m, "/etcdserverpb.Lease/LeaseRevoke", &rq.base,
                &etcdserverpb__lease_revoke_response__descriptor);
 }
@@ -426,9 +426,9 @@ void users_wake(struct scenario *s, unsigned client)
     }
     query_cancel(q);
     m = query_draw_machine(s, ALL_MACHINES);
-    if (m != NULL && client < WRITERS) {
+    if (m != nullptr && client < WRITERS) {
         put(u, &u->writers[client], m);
-    } else if (m != NULL) {
+    } else if (m != nullptr) {
         continue_locking(&u->lockers[client - WRITERS], m);
     }
 }
@@ -516,12 +516,12 @@ static bool has_acquire(const struct raft_store_content *log, int64_t lease)
         const struct raft_entry *e = &log->entries[i];
         const Pawl__Command__V1__Command *c =
             e->type != RAFT_ENTRY_COMMAND
-                ? NULL
+                ? nullptr
                 : pawl__command__v1__command__unpack(&arena.allocator, e->size,
                                                      e->data);
 
         found =
-            c != NULL &&
+            c != nullptr &&
             c->change_case == PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_ACQUIRE &&
             c->lock_acquire->lease == lease;
     }
@@ -603,7 +603,7 @@ static void compare_writes(struct machine *m,
 
         (void)snprintf(key, sizeof key, "%.*s", (int)rs->kvs[i]->key.len,
                        (const char *)rs->kvs[i]->key.data);
-        number = strtoul(key + strlen("w/"), NULL, 10);
+        number = strtoul(key + strlen("w/"), nullptr, 10);
         ASSERT(number < s->users->n_writes);
         found[number] = rs->kvs[i]->mod_revision;
         if (!slice_equal(slice_of(rs->kvs[i]->value),
@@ -662,7 +662,7 @@ void users_check_replication(struct machine *m, unsigned set)
                &etcdserverpb__put_response__descriptor);
     is_missing = query_wait(&q);
     query_release(&q);
-    (void)scenario_wait(s, is_missing ? 5 * SECOND_US : 0, NULL);
+    (void)scenario_wait(s, is_missing ? 5 * SECOND_US : 0, nullptr);
     FOR_MACHINES (other, s, set) {
         is_missing &= !process_is_up(other->process) ||
                       !kv_get(applier_kv(other->process->applier),

@@ -90,5 +90,5 @@ TEST(acknowledgement_of_an_entry_that_is_not_synced_is_rejected)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -107,7 +107,7 @@ static void count_step(struct process *p, bool is_allowed, const char *action)
 /* Returns NULL if the run has failed, or if p is crashing. */
 static struct identity_validator *validator_of(const struct process *p)
 {
-    return p->cluster->oracle.failed || p->dying ? NULL : p->cluster->identity;
+    return p->cluster->oracle.failed || p->dying ? nullptr : p->cluster->identity;
 }
 
 static num key_number(const uint8_t key[PEER_KEY_BYTES])
@@ -155,7 +155,7 @@ static num find_member(const struct identity_validator *v, num k, raft_id real)
 
 static bool is_asking(const struct process *p)
 {
-    return p->start != NULL && p->start->state == STATE_JOINING;
+    return p->start != nullptr && p->start->state == STATE_JOINING;
 }
 
 /* Returns the machines of these initial members, and records their ids. */
@@ -216,7 +216,7 @@ void validate_identity_start_step(struct process *p)
     struct identity_validator *v = validator_of(p);
     bool has_id = p->start->joined.member_id != 0;
 
-    if (v == NULL || (!has_id && !is_asking(p))) {
+    if (v == nullptr || (!has_id && !is_asking(p))) {
         return;
     }
     record_empty_start(v, p);
@@ -241,9 +241,9 @@ static void record_request(struct identity_validator *v, struct process *p,
 static void record_response(struct identity_validator *v, struct process *p,
                             num caller)
 {
-    if (p->start->identify.initial_member != NULL) {
+    if (p->start->identify.initial_member != nullptr) {
         STEP(p, respond_empty(&v->spec, p->slot, caller));
-    } else if (p->start->identify.node != NULL) {
+    } else if (p->start->identify.node != nullptr) {
         STEP(p, respond_as_member(&v->spec, p->slot, caller));
     }
 }
@@ -327,7 +327,7 @@ void validate_identity_run(struct process *p, bool is_forced)
     struct seen *seen;
     num k;
 
-    if (v == NULL) {
+    if (v == nullptr) {
         return;
     }
     ASSERT(v->spec.n_clusters < CLUSTERS);
@@ -428,7 +428,7 @@ static void record_peer(struct identity_validator *v, struct process *p)
                 ? stop_for_member(&v->spec, i, find_member(v, k, real->peer))
                 : stop_for_cluster(&v->spec, i, k);
 
-        seen->stop_rejection = may_stop ? NULL : spec_rejection;
+        seen->stop_rejection = may_stop ? nullptr : spec_rejection;
     }
     seen->suspects = suspects;
 }
@@ -437,7 +437,7 @@ void validate_identity_look(struct process *p)
 {
     struct identity_validator *v = validator_of(p);
 
-    if (v != NULL && p->daemon != NULL) {
+    if (v != nullptr && p->daemon != nullptr) {
         record_members(v, p);
         record_peer(v, p);
     }
@@ -447,7 +447,7 @@ void validate_identity_stop(struct process *p)
 {
     struct identity_validator *v = validator_of(p);
 
-    if (v == NULL) {
+    if (v == nullptr) {
         return;
     }
     v->stats->stops++;
@@ -460,7 +460,7 @@ void validate_identity_stop(struct process *p)
         count_step(p, stops_only_with_proof(&v->spec, p->slot), "the stop");
     } else {
         spec_rejection = v->machines[p->slot].stop_rejection;
-        count_step(p, spec_rejection == NULL, "the stop");
+        count_step(p, spec_rejection == nullptr, "the stop");
     }
 }
 
@@ -468,7 +468,7 @@ void validate_identity_stop(struct process *p)
 
 static bool is_identify(const ProtobufCMessage *m)
 {
-    return m != NULL &&
+    return m != nullptr &&
            m->descriptor == &pawl__peer__v1__identify_request__descriptor;
 }
 
@@ -477,9 +477,9 @@ void validate_identity_send(struct process *p, const ProtobufCMessage *m,
 {
     struct identity_validator *v = validator_of(p);
 
-    if (v != NULL && p->daemon != NULL) {
+    if (v != nullptr && p->daemon != nullptr) {
         record_members(v, p);
-    } else if (v != NULL && is_asking(p) && is_identify(m)) {
+    } else if (v != nullptr && is_asking(p) && is_identify(m)) {
         record_request(v, p, (const Pawl__Peer__V1__IdentifyRequest *)m,
                        context);
     }
@@ -490,10 +490,10 @@ void validate_identity_request(struct process *p, const ProtobufCMessage *m,
 {
     struct identity_validator *v = validator_of(p);
 
-    if (v != NULL && is_identify(m) && caller != NULL && is_asking(caller)) {
+    if (v != nullptr && is_identify(m) && caller != nullptr && is_asking(caller)) {
         record_response(v, p, caller->slot);
     }
-    if (v != NULL && p->daemon != NULL) {
+    if (v != nullptr && p->daemon != nullptr) {
         record_peer(v, p);
     }
 }

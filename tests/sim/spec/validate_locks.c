@@ -73,7 +73,7 @@ static void step(struct locks_validator *v, bool is_allowed, const char *action)
     if (!is_allowed) {
         FAIL(v, "%.*s() requires %s", (int)strcspn(action, "("), action,
              spec_rejection);
-    } else if (locks_violation(&v->spec) != NULL) {
+    } else if (locks_violation(&v->spec) != nullptr) {
         FAIL(v, "%s", locks_violation(&v->spec));
     }
 }
@@ -190,14 +190,14 @@ static void compare_states(struct locks_validator *v, struct applier *a)
         d->revision != kv_revision(applier_kv(a))      ? "revision"
         : !has_real_leases(a, d->leases, d->n_leases)  ? "leases"
         : !has_real_queues(v, d->queue.at, d->queue.n) ? "lock queues"
-                                                       : NULL;
+                                                       : nullptr;
 
-    for (num i = 0; i < d->queue.n && difference == NULL; i++) {
+    for (num i = 0; i < d->queue.n && difference == nullptr; i++) {
         if (holds(&d->queue, &d->queue.at[i]) != v->real[i].holds) {
             difference = "holders";
         }
     }
-    if (difference != NULL) {
+    if (difference != nullptr) {
         FAIL(v, "no action explains the applier's %s", difference);
     }
 }
@@ -264,7 +264,7 @@ static struct request *request_of(struct locks_validator *v, const command *c)
 
     ASSERT(s->number % LEASE_SLOTS == 0); /* locks.h has one slot */
     HASH_FIND(hh, v->requests, key, sizeof key, r);
-    if (r == NULL) {
+    if (r == nullptr) {
         r = mem_alloc(1, sizeof *r);
         memcpy(r->key, key, sizeof key);
         r->request = (struct request){
@@ -345,7 +345,7 @@ static void validate_deletes(struct locks_validator *v)
         struct queued_key k = v->spec.data.queue.at[i - 1];
 
         if (v->n_real == 0 || bsearch(&k, v->real, v->n_real, sizeof *v->real,
-                                      compare_real) == NULL) {
+                                      compare_real) == nullptr) {
             STEP(v, release(&v->spec, k.lock, k.lease, k.token));
         }
     }
@@ -384,7 +384,7 @@ static void validate_skip(struct locks_validator *v, const struct raft_entry *e,
 static void validate_change(struct locks_validator *v, const command *c,
                             const struct apply_result *result, bool is_write)
 {
-    if (c->fence != NULL) {
+    if (c->fence != nullptr) {
         validate_fence(v, c->fence, is_write);
     }
     if (is_write) {
@@ -428,8 +428,8 @@ static void validate_command(struct locks_validator *v,
     const command *c = pawl__command__v1__command__unpack(&v->arena.allocator,
                                                           e->size, e->data);
 
-    ASSERT(c != NULL);
-    if (c->sequence != NULL) {
+    ASSERT(c != nullptr);
+    if (c->sequence != nullptr) {
         validate_session(v, c, result);
     }
     if (c->change_case == CHANGE(SKIP_REVISIONS)) {
@@ -449,7 +449,7 @@ static void grant_locks(struct locks_validator *v, struct applier *a)
 
         if (v->real[i].holds &&
             !lease_is_orphaned(applier_leases(a), k->lease) &&
-            find_key(&v->spec.assumed_held, k->lock, k->lease) == NULL) {
+            find_key(&v->spec.assumed_held, k->lock, k->lease) == nullptr) {
             STEP(v, grant_lock(&v->spec, k->lock, k->lease));
             ARRAY_PUSH(v->grants, v->n_grants, v->grants_capacity, *k);
             v->config.stats->grants++;
@@ -476,7 +476,7 @@ void validate_locks_free(struct locks_validator *v)
     struct known_request *r = v->requests, *next;
 
     HASH_CLEAR(hh, v->requests);
-    for (; r != NULL; r = next) {
+    for (; r != nullptr; r = next) {
         next = r->hh.next;
         free(r);
     }

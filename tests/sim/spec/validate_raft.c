@@ -426,7 +426,7 @@ void validate_raft_submit(struct raft_validator *v, raft_id id,
     if (d.log.index == 0) { /* it has started before the bootstrap */
         d.log = v->bootstrap;
     }
-    if (rd->restore != NULL) {
+    if (rd->restore != nullptr) {
         d.log = entry_of(v, rd->restore->term, rd->restore->index);
     }
     for (size_t k = 0; k < rd->n_entries && !v->oracle->failed; k++) {

@@ -46,7 +46,7 @@ struct item {
 
 static void release_item(struct item *item)
 {
-    if (item->n_sharing == NULL || --*item->n_sharing == 0) {
+    if (item->n_sharing == nullptr || --*item->n_sharing == 0) {
         raft_mem_free(item->n_sharing);
         raft_mem_free(item->data);
     }
@@ -133,7 +133,7 @@ static void pipe_cut(struct calls *s, struct pipe *p, size_t n)
 
 static void pair_free(struct calls *s, struct pair *pair)
 {
-    s->pairs[pair->position] = NULL;
+    s->pairs[pair->position] = nullptr;
     for (int i = 0; i < 2; i++) {
         pipe_cut(s, &pair->pipes[i], 0);
         raft_mem_free(pair->pipes[i].items);
@@ -146,7 +146,7 @@ static struct pair *pair_new(struct calls *s)
     struct pair *pair = raft_mem_alloc(1, sizeof *pair);
     size_t position = 0;
 
-    while (position < s->n_pairs && s->pairs[position] != NULL) {
+    while (position < s->n_pairs && s->pairs[position] != nullptr) {
         position++;
     }
     if (position == s->n_pairs) {
@@ -163,16 +163,16 @@ static void call_end(struct calls *s, struct rpc_call *c)
 {
     struct pair *pair = c->pair;
 
-    ASSERT(pair != NULL); /* a call ends once */
-    pair->ends[c->is_server ? TO_SERVER : TO_CLIENT] = NULL;
-    c->pair = NULL;
+    ASSERT(pair != nullptr); /* a call ends once */
+    pair->ends[c->is_server ? TO_SERVER : TO_CLIENT] = nullptr;
+    c->pair = nullptr;
     c->next = s->gone;
     s->gone = c;
 }
 
 static void free_gone(struct calls *s)
 {
-    while (s->gone != NULL) {
+    while (s->gone != nullptr) {
         struct rpc_call *c = s->gone;
 
         s->gone = c->next;
@@ -185,7 +185,7 @@ static void free_gone(struct calls *s)
 /* Free the pair if both sides are gone. */
 static void sweep(struct calls *s, struct pair *pair)
 {
-    if (pair->ends[TO_CLIENT] == NULL && pair->ends[TO_SERVER] == NULL &&
+    if (pair->ends[TO_CLIENT] == nullptr && pair->ends[TO_SERVER] == nullptr &&
         (pair->was_served || pair->dead || pair->pipes[TO_SERVER].n == 0)) {
         pair_free(s, pair);
     }
@@ -194,7 +194,7 @@ static void sweep(struct calls *s, struct pair *pair)
 void calls_release(struct calls *s)
 {
     for (size_t i = 0; i < s->n_pairs; i++) {
-        if (s->pairs[i] != NULL) {
+        if (s->pairs[i] != nullptr) {
             pair_free(s, s->pairs[i]);
         }
     }
@@ -242,7 +242,7 @@ static struct item *head(const struct pipe *p)
             return &p->items[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static uint64_t draw_delay(struct calls *s)
@@ -287,7 +287,7 @@ static void transmit(struct calls *s, struct pair *pair, int direction,
     }
     for (size_t i = 0; i < s->n_pairs; i++) {
         struct pair *other = s->pairs[i];
-        int k = other != NULL ? thin_direction(s, other, receives) : -1;
+        int k = other != nullptr ? thin_direction(s, other, receives) : -1;
 
         if (k >= 0 && other->connection == pair->connection) {
             start_us = MAX(start_us, other->pipes[k].busy_until_us);
@@ -359,7 +359,7 @@ static void send_end(struct calls *s, struct pair *pair, int direction,
         return;
     }
     item.at_us = open_us(s, pair) + draw_delay(s);
-    if (text != NULL) {
+    if (text != nullptr) {
         item.size = strlen(text);
         item.data = raft_mem_alloc(item.size + 1, 1);
         memcpy(item.data, text, item.size);
@@ -408,12 +408,12 @@ static void lose(struct calls *s, struct pair *pair, int direction, bool slow)
     struct pipe *p = &pair->pipes[direction];
     struct item item = {.kind = ITEM_LOST, .code = GRPC_UNAVAILABLE};
 
-    if (pair->ends[direction] == NULL &&
+    if (pair->ends[direction] == nullptr &&
         !(direction == TO_SERVER && !pair->was_served)) {
         return;
     }
     cut_somewhere(s, p);
-    if (head(p) == NULL) {
+    if (head(p) == nullptr) {
         p->under_way = false; /* a scheduled event will find nothing */
         pair->dead =
             pair->dead || (direction == TO_SERVER && !pair->was_served);
@@ -450,7 +450,7 @@ void calls_fail_pings(struct calls *s, unsigned slot)
     for (size_t i = 0; i < s->n_pairs; i++) {
         struct pair *pair = s->pairs[i];
 
-        if (pair != NULL && (pair->slots[TO_SERVER] == slot ||
+        if (pair != nullptr && (pair->slots[TO_SERVER] == slot ||
                              pair->slots[TO_CLIENT] == slot)) {
             fail_pings(s, pair);
         }
@@ -464,7 +464,7 @@ bool calls_break_one(struct calls *s)
     for (size_t i = 0; i < s->n_pairs; i++) {
         struct pair *pair = s->pairs[(first + i) % s->n_pairs];
 
-        if (pair != NULL) {
+        if (pair != nullptr) {
             break_pair(s, pair);
             return true;
         }
@@ -477,11 +477,11 @@ void calls_end(struct calls *s, const struct process *p)
     for (size_t i = 0; i < s->n_pairs; i++) {
         struct pair *pair = s->pairs[i];
 
-        for (int k = 0; pair != NULL && k < 2; k++) {
+        for (int k = 0; pair != nullptr && k < 2; k++) {
             if (pair->slots[k] != p->slot) {
                 continue;
             }
-            if (pair->ends[k] != NULL) {
+            if (pair->ends[k] != nullptr) {
                 call_end(s, pair->ends[k]);
             }
             pipe_cut(s, &pair->pipes[k], 0);
@@ -489,7 +489,7 @@ void calls_end(struct calls *s, const struct process *p)
             pair->dead = pair->dead || k == TO_SERVER;
             lose(s, pair, 1 - k, is_slow(s, pair, 1 - k));
         }
-        if (pair != NULL) {
+        if (pair != nullptr) {
             sweep(s, pair);
         }
     }
@@ -514,7 +514,7 @@ const struct rpc_method *calls_find_method(const struct rpc_server *server,
             }
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 /* ---- keys ---------------------------------------------------------------- */
@@ -530,7 +530,7 @@ static void record_key(struct pair *pair, int side, const struct process *p)
 bool rpc_call_peer_key(const struct rpc_call *c, uint8_t hash[32])
 {
     int side = c->is_server ? TO_CLIENT : TO_SERVER;
-    bool has_key = c->pair != NULL && c->pair->has_keys[side];
+    bool has_key = c->pair != nullptr && c->pair->has_keys[side];
 
     if (has_key) {
         memcpy(hash, c->pair->keys[side], PEER_KEY_BYTES);
@@ -563,15 +563,15 @@ static struct rpc_call *serve(struct calls *s, struct pair *pair)
     void *service;
     struct rpc_call *c;
 
-    if (p->server == NULL || pair->dead ||
+    if (p->server == nullptr || pair->dead ||
         strstr(s->cluster->machines[p->slot].peer_urls[0], pair->address) ==
-            NULL) {
-        return NULL;
+            nullptr) {
+        return nullptr;
     }
     record_key(pair, TO_SERVER, p);
     method = calls_find_method(p->server, pair->path, &service);
-    if (method == NULL) {
-        return NULL;
+    if (method == nullptr) {
+        return nullptr;
     }
     c = raft_mem_alloc(1, sizeof *c);
     c->pair = pair;
@@ -584,7 +584,7 @@ static struct rpc_call *serve(struct calls *s, struct pair *pair)
     arena_init(&c->arena);
     pair->ends[TO_SERVER] = c;
     pair->was_served = true;
-    if (method->on_open != NULL) {
+    if (method->on_open != nullptr) {
         method->on_open(c);
     }
     return c;
@@ -603,7 +603,7 @@ static void hand_message(struct rpc_call *c, const struct item *item)
     }
     m = protobuf_c_message_unpack(type, &memory->allocator, item->size,
                                   item->data);
-    if (m == NULL) {
+    if (m == nullptr) {
         /* The message was corrupted. */
         break_pair(calls_of(c->process), c->pair);
     } else if (c->is_server) {
@@ -611,8 +611,8 @@ static void hand_message(struct rpc_call *c, const struct item *item)
 
         c->method->on_message(c, m);
         validate_identity_request(c->process, m,
-                                  client != NULL ? client->process : NULL);
-    } else if (c->events->on_message != NULL) {
+                                  client != nullptr ? client->process : nullptr);
+    } else if (c->events->on_message != nullptr) {
         c->events->on_message(c, m);
     }
     arena_release(&arena);
@@ -621,9 +621,9 @@ static void hand_message(struct rpc_call *c, const struct item *item)
 static void close_client(struct calls *s, struct rpc_call *c,
                          enum grpc_code code, const char *text)
 {
-    bool unseen = c->pair != NULL && c->pair->dead && !c->pair->was_served;
+    bool unseen = c->pair != nullptr && c->pair->dead && !c->pair->was_served;
 
-    if (c->events->on_close != NULL) {
+    if (c->events->on_close != nullptr) {
         c->events->on_close(c, code, text, !unseen);
     }
     call_end(s, c);
@@ -631,10 +631,10 @@ static void close_client(struct calls *s, struct rpc_call *c,
 
 static void close_server(struct calls *s, struct rpc_call *c)
 {
-    if (c->method->on_close != NULL) {
+    if (c->method->on_close != nullptr) {
         c->method->on_close(c);
     }
-    if (c->pair != NULL) {
+    if (c->pair != nullptr) {
         call_end(s, c);
     }
 }
@@ -642,7 +642,7 @@ static void close_server(struct calls *s, struct rpc_call *c)
 static void hand_over(struct calls *s, struct rpc_call *c,
                       const struct item *item)
 {
-    if (!c->is_server && c->pair != NULL && c->pair->has_keys[TO_SERVER]) {
+    if (!c->is_server && c->pair != nullptr && c->pair->has_keys[TO_SERVER]) {
         c->channel->has_peer_key = rpc_call_peer_key(c, c->channel->peer_key);
     }
     if (!c->is_server && item->kind != ITEM_LATE) {
@@ -654,7 +654,7 @@ static void hand_over(struct calls *s, struct rpc_call *c,
         hand_message(c, item);
         break;
     case ITEM_HALF_CLOSE:
-        if (c->method->on_half_close != NULL) {
+        if (c->method->on_half_close != nullptr) {
             c->method->on_half_close(c);
         }
         break;
@@ -704,7 +704,7 @@ static bool gets_stuck(struct calls *s, struct pair *pair, int direction,
     struct item item;
 
     if (!is_partitioned(s, pair, direction) ||
-        (e->attempt == 0 && first != NULL && first->kind == ITEM_LOST) ||
+        (e->attempt == 0 && first != nullptr && first->kind == ITEM_LOST) ||
         (e->attempt != 0 && direction == TO_CLIENT)) {
         return false; /* a partition does not delay local events */
     }
@@ -713,7 +713,7 @@ static bool gets_stuck(struct calls *s, struct pair *pair, int direction,
             release_item(&item);
             s->n_lost++;
         }
-    } else if (first != NULL) {
+    } else if (first != nullptr) {
         p->under_way = true;
         schedule(s, pair, direction,
                  cluster_now(s->cluster) + draw(s, 50000, 300000), 0);
@@ -738,14 +738,14 @@ static void deliver(struct calls *s, struct pair *pair, int direction,
 {
     struct rpc_call *c = pair->ends[direction];
 
-    if (c == NULL && direction == TO_SERVER && !pair->was_served &&
+    if (c == nullptr && direction == TO_SERVER && !pair->was_served &&
         !pair->dead && item->kind == ITEM_MESSAGE) {
         c = serve(s, pair);
-        if (c == NULL) {
+        if (c == nullptr) {
             refuse_connection(s, pair);
         }
     }
-    if (c != NULL) {
+    if (c != nullptr) {
         hand_over(s, c, item);
     }
 }
@@ -759,8 +759,8 @@ static void arrive(struct calls *s, struct pair *pair, int direction,
     if (e->attempt == 0) {
         const struct item *first = head(p);
 
-        p->under_way = first != NULL;
-        if (first == NULL) {
+        p->under_way = first != nullptr;
+        if (first == nullptr) {
             return;
         }
         if (first->at_us > e->at_us) { /* this event's item was lost */
@@ -781,7 +781,7 @@ static void arrive(struct calls *s, struct pair *pair, int direction,
     if (take(p, e->attempt, &item)) {
         const struct item *next = head(p);
 
-        if (e->attempt == 0 && next != NULL) {
+        if (e->attempt == 0 && next != nullptr) {
             p->under_way = true;
             schedule(s, pair, direction, next->at_us, 0);
         }
@@ -794,8 +794,8 @@ static void time_out(struct calls *s, struct pair *pair)
 {
     struct rpc_call *c = pair->ends[TO_CLIENT];
 
-    if (c != NULL) {
-        send_item(s, pair, TO_SERVER, ITEM_CANCEL, GRPC_CANCELLED, NULL);
+    if (c != nullptr) {
+        send_item(s, pair, TO_SERVER, ITEM_CANCEL, GRPC_CANCELLED, nullptr);
         close_client(s, c, GRPC_DEADLINE_EXCEEDED, "no response in time");
     }
 }
@@ -803,9 +803,9 @@ static void time_out(struct calls *s, struct pair *pair)
 void calls_arrive(struct calls *s, const struct event *e)
 {
     size_t position = (size_t)(e->value >> 1) & ((1u << 20) - 1);
-    struct pair *pair = position < s->n_pairs ? s->pairs[position] : NULL;
+    struct pair *pair = position < s->n_pairs ? s->pairs[position] : nullptr;
 
-    if (pair != NULL && pair->generation == e->value >> 21) {
+    if (pair != nullptr && pair->generation == e->value >> 21) {
         if (e->attempt == TIMEOUT) {
             time_out(s, pair);
         } else {
@@ -830,7 +830,7 @@ struct rpc_loop *calls_loop(struct process *p)
 
 void calls_loop_free(struct rpc_loop *l)
 {
-    if (l != NULL) {
+    if (l != nullptr) {
         dial_names_release(&l->names);
     }
     raft_mem_free(l);
@@ -859,14 +859,14 @@ struct rpc_server *rpc_server_new(struct rpc_loop *l,
 
     (void)limits;
     server->process = l->process;
-    server->memory = budget_open(NULL, NULL);
+    server->memory = budget_open(nullptr, nullptr);
     return server;
 }
 
 struct budget *rpc_server_memory(struct rpc_server *s)
 {
     (void)s;
-    return NULL; /* there is enough */
+    return nullptr; /* there is enough */
 }
 
 struct budget *rpc_call_memory(struct rpc_call *c)
@@ -923,14 +923,14 @@ void rpc_server_free(struct rpc_server *server)
 {
     struct calls *s;
 
-    if (server == NULL) {
+    if (server == nullptr) {
         return;
     }
     s = calls_of(server->process);
     for (size_t i = 0; i < s->n_pairs; i++) {
         struct pair *pair = s->pairs[i];
 
-        if (pair != NULL && pair->ends[TO_SERVER] != NULL &&
+        if (pair != nullptr && pair->ends[TO_SERVER] != nullptr &&
             pair->ends[TO_SERVER]->process == server->process &&
             server == server->process->server) {
             close_server(s, pair->ends[TO_SERVER]);
@@ -961,14 +961,14 @@ void rpc_channel_free(struct rpc_channel *ch)
 {
     struct calls *s;
 
-    if (ch == NULL) {
+    if (ch == nullptr) {
         return;
     }
     s = calls_of(ch->process);
     for (size_t i = 0; i < s->n_pairs; i++) {
         struct pair *pair = s->pairs[i];
 
-        if (pair != NULL && pair->ends[TO_CLIENT] != NULL &&
+        if (pair != nullptr && pair->ends[TO_CLIENT] != nullptr &&
             pair->ends[TO_CLIENT]->channel == ch) {
             rpc_call_cancel(pair->ends[TO_CLIENT]);
         }
@@ -1076,7 +1076,7 @@ uint64_t rpc_channel_round_trip_us(struct rpc_channel *ch)
 unsigned calls_slot_at(const char *address)
 {
     const char *colon = strrchr(address, ':');
-    unsigned long port = colon != NULL ? strtoul(colon + 1, NULL, 10) : 0;
+    unsigned long port = colon != nullptr ? strtoul(colon + 1, nullptr, 10) : 0;
 
     port %= 100; /* see members.c */
     ASSERT(port >= 1 && port <= NODES_MAX);
@@ -1092,7 +1092,7 @@ static void end_at(struct calls *s, struct pair *pair, uint64_t at_us,
                         .code = code,
                         .at_us = at_us};
 
-    if (text != NULL) {
+    if (text != nullptr) {
         item.size = strlen(text);
         item.data = raft_mem_alloc(item.size + 1, 1);
         memcpy(item.data, text, item.size);
@@ -1105,14 +1105,14 @@ static void end_at(struct calls *s, struct pair *pair, uint64_t at_us,
 static void connect_pair(struct calls *s, struct pair *pair,
                          const struct rpc_channel *ch)
 {
-    const char *error = NULL;
+    const char *error = nullptr;
 
     pair->pings_us = ch->pings_ms * 1000;
     if (!ch->is_connected) {
         error = dial(ch->process, &ch->process->loop->names, ch->address,
                      ch->connect_timeout_ms, &pair->opens_us);
     }
-    if (error != NULL) {
+    if (error != nullptr) {
         pair->dead = pair->pipes[TO_SERVER].closed = true;
         end_at(s, pair, pair->opens_us, GRPC_UNAVAILABLE, error);
     }
@@ -1147,7 +1147,7 @@ struct rpc_call *rpc_call_start(struct rpc_channel *ch, const char *path,
     arena_init(&c->arena);
     if (timeout_ms > 0) {
         end_at(s, pair, cluster_now(s->cluster) + timeout_ms * 1000,
-               GRPC_DEADLINE_EXCEEDED, NULL);
+               GRPC_DEADLINE_EXCEEDED, nullptr);
     }
     if (dial_is_simulated(&s->cluster->options)) {
         connect_pair(s, pair, ch);
@@ -1158,7 +1158,7 @@ struct rpc_call *rpc_call_start(struct rpc_channel *ch, const char *path,
 const struct tls_session *rpc_call_tls(const struct rpc_call *c)
 {
     (void)c;
-    return NULL;
+    return nullptr;
 }
 
 bool rpc_call_ignores_certificate(const struct rpc_call *c)
@@ -1170,7 +1170,7 @@ bool rpc_call_ignores_certificate(const struct rpc_call *c)
 const char *rpc_call_tls_name(const struct rpc_call *c)
 {
     (void)c;
-    return NULL;
+    return nullptr;
 }
 
 bool rpc_call_metadata(const struct rpc_call *c, const char *name,
@@ -1202,7 +1202,7 @@ size_t rpc_call_partial_bytes(const struct rpc_call *c)
     int direction = c->is_server ? TO_SERVER : TO_CLIENT;
     uint64_t now_us = cluster_now(s->cluster);
 
-    if (c->pair == NULL || now_us >= s->thin_link.until_us ||
+    if (c->pair == nullptr || now_us >= s->thin_link.until_us ||
         is_partitioned(s, c->pair, direction)) {
         return 0;
     }
@@ -1222,10 +1222,10 @@ bool rpc_call_is_alive(struct rpc_call *c)
 {
     const struct pair *pair = c->pair;
 
-    if (c->client_call != NULL) {
+    if (c->client_call != nullptr) {
         return !c->client_call->is_gone;
     }
-    return pair != NULL && pair->ends[TO_CLIENT] != NULL &&
+    return pair != nullptr && pair->ends[TO_CLIENT] != nullptr &&
            pair->ends[TO_CLIENT]->process->paused_until_us <=
                cluster_now(c->process->cluster) &&
            !c->process->cluster->net
@@ -1260,9 +1260,9 @@ static uint8_t *send_message(struct rpc_call *c, const ProtobufCMessage *m,
     uint8_t *queued;
 
     validate_identity_send(c->process, m, c->context);
-    if (pair == NULL || pair->pipes[direction].closed || c->process->dying) {
+    if (pair == nullptr || pair->pipes[direction].closed || c->process->dying) {
         s->n_lost++;
-        return NULL;
+        return nullptr;
     }
     s->n_items++;
     item.sent_us = cluster_now(s->cluster);
@@ -1275,12 +1275,12 @@ static uint8_t *send_message(struct rpc_call *c, const ProtobufCMessage *m,
      */
     item.n_sharing = raft_mem_alloc(1, sizeof(*item.n_sharing));
     *item.n_sharing = 2;
-    if (m != NULL) {
+    if (m != nullptr) {
         protobuf_c_message_pack(m, item.data);
     }
     if (!c->is_server && pair->sent_first &&
         strcmp(pair->path, SNAPSHOT_PATH) == 0) {
-        ASSERT(m != NULL);
+        ASSERT(m != nullptr);
         corrupt(s, &item);
     }
     if (!c->is_server && pair->sent_first &&
@@ -1293,7 +1293,7 @@ static uint8_t *send_message(struct rpc_call *c, const ProtobufCMessage *m,
     if (happens(s, s->break_chance)) {
         break_pair(s, pair);
     }
-    queued = *item.n_sharing > 1 ? item.data : NULL;
+    queued = *item.n_sharing > 1 ? item.data : nullptr;
     release_item(&item);
     return queued;
 }
@@ -1302,7 +1302,7 @@ void rpc_call_send(struct rpc_call *c, const ProtobufCMessage *m)
 {
     size_t size = protobuf_c_message_get_packed_size(m);
 
-    if (c->client_call != NULL) {
+    if (c->client_call != nullptr) {
         protobuf_c_message_pack(m, client_call_reserve(c, size));
     } else {
         (void)send_message(c, m, size);
@@ -1311,9 +1311,9 @@ void rpc_call_send(struct rpc_call *c, const ProtobufCMessage *m)
 
 void rpc_call_half_close(struct rpc_call *c)
 {
-    if (c->pair != NULL) {
+    if (c->pair != nullptr) {
         send_item(calls_of(c->process), c->pair, TO_SERVER, ITEM_HALF_CLOSE,
-                  GRPC_OK, NULL);
+                  GRPC_OK, nullptr);
     }
 }
 
@@ -1321,11 +1321,11 @@ void rpc_call_cancel(struct rpc_call *c)
 {
     struct calls *s = calls_of(c->process);
 
-    if (c->pair == NULL) {
+    if (c->pair == nullptr) {
         return;
     }
     if (!c->process->dying) {
-        send_item(s, c->pair, TO_SERVER, ITEM_CANCEL, GRPC_CANCELLED, NULL);
+        send_item(s, c->pair, TO_SERVER, ITEM_CANCEL, GRPC_CANCELLED, nullptr);
     }
     close_client(s, c, GRPC_CANCELLED, "cancelled");
 }
@@ -1335,29 +1335,29 @@ void rpc_call_finish(struct rpc_call *c, enum grpc_code code,
 {
     struct calls *s = calls_of(c->process);
 
-    if (c->client_call != NULL) {
+    if (c->client_call != nullptr) {
         client_call_end(c, code, message);
         return;
     }
-    if (c->pair == NULL) {
+    if (c->pair == nullptr) {
         return;
     }
     if (!c->process->dying) {
         send_end(s, c->pair, TO_CLIENT, ITEM_FINISH, code, c->status,
-                 message != NULL ? message : "");
+                 message != nullptr ? message : "");
     }
     call_end(s, c);
 }
 
 void rpc_call_fail(struct rpc_call *c, enum status st)
 {
-    rpc_call_fail_with(c, st, NULL);
+    rpc_call_fail_with(c, st, nullptr);
 }
 
 void rpc_call_fail_with(struct rpc_call *c, enum status st, const char *text)
 {
     c->status = st;
-    rpc_call_finish(c, status_code(st), text != NULL ? text : status_text(st));
+    rpc_call_finish(c, status_code(st), text != nullptr ? text : status_text(st));
 }
 
 void rpc_call_set_status(struct rpc_call *c, enum status st)
@@ -1379,7 +1379,7 @@ void rpc_call_set_detail(struct rpc_call *c, const char *detail)
 void rpc_call_reply(struct rpc_call *c, const ProtobufCMessage *m)
 {
     rpc_call_send(c, m);
-    rpc_call_finish(c, GRPC_OK, NULL);
+    rpc_call_finish(c, GRPC_OK, nullptr);
 }
 
 void rpc_call_reply_packed(struct rpc_call *c, const ProtobufCMessage *head,
@@ -1392,13 +1392,13 @@ void rpc_call_reply_packed(struct rpc_call *c, const ProtobufCMessage *head,
     protobuf_c_message_pack(head, out);
     memcpy(out + size, rest->data + RPC_HEAD_BYTES_MAX, rest_size);
     buffer_release(rest);
-    rpc_call_finish(c, GRPC_OK, NULL);
+    rpc_call_finish(c, GRPC_OK, nullptr);
 }
 
 uint8_t *rpc_call_reserve(struct rpc_call *c, size_t size)
 {
-    return c->client_call != NULL ? client_call_reserve(c, size)
-                                  : send_message(c, NULL, size);
+    return c->client_call != nullptr ? client_call_reserve(c, size)
+                                  : send_message(c, nullptr, size);
 }
 
 uint8_t *rpc_call_reserve_with_tail(struct rpc_call *c, size_t size,
@@ -1407,7 +1407,7 @@ uint8_t *rpc_call_reserve_with_tail(struct rpc_call *c, size_t size,
     uint8_t *out = client_call_reserve(c, size + tail.size);
 
     (void)shared;
-    if (out != NULL && tail.size > 0) {
+    if (out != nullptr && tail.size > 0) {
         memcpy(out + size, tail.data, tail.size);
     }
     return out;
@@ -1416,10 +1416,10 @@ uint8_t *rpc_call_reserve_with_tail(struct rpc_call *c, size_t size,
 bool rpc_call_has_space(const struct rpc_call *c, size_t bytes_max, size_t size)
 {
     (void)size;
-    if (c->client_call == NULL) {
+    if (c->client_call == nullptr) {
         return rpc_call_queued(c) < bytes_max;
     }
-    return c->client_call->has_space == NULL ||
+    return c->client_call->has_space == nullptr ||
            c->client_call->has_space(c->client_call);
 }
 
@@ -1452,10 +1452,10 @@ size_t rpc_call_queued(const struct rpc_call *c)
     bool is_stuck;
     size_t bytes = 0;
 
-    if (c->client_call != NULL) {
+    if (c->client_call != nullptr) {
         return rpc_call_has_space(c, 0, 0) ? 0 : SIZE_MAX;
     }
-    if (pair == NULL) {
+    if (pair == nullptr) {
         return 0;
     }
     p = &pair->pipes[direction];
@@ -1495,7 +1495,7 @@ const struct rpc_method *rpc_call_method(const struct rpc_call *c)
 
 const char *rpc_call_path(const struct rpc_call *c)
 {
-    return c->method != NULL ? c->method->path : "";
+    return c->method != nullptr ? c->method->path : "";
 }
 
 const char *rpc_call_peer(const struct rpc_call *c)
@@ -1506,7 +1506,7 @@ const char *rpc_call_peer(const struct rpc_call *c)
 /* Each call between members has its own connection. */
 uint64_t rpc_call_connection(const struct rpc_call *c)
 {
-    return c->pair != NULL ? c->pair->generation : 0; /* 0: all clients */
+    return c->pair != nullptr ? c->pair->generation : 0; /* 0: all clients */
 }
 
 size_t rpc_call_request_bytes(const struct rpc_call *c)

@@ -17,7 +17,7 @@ static struct rpc_call *call_new(struct process *p, const char *path,
     c->is_server = true;
     c->client_call = a;
     c->method = calls_find_method(p->clients, path, &c->service);
-    ASSERT(c->method != NULL);
+    ASSERT(c->method != nullptr);
     c->next_client_call = p->client_calls;
     p->client_calls = c;
     a->call = c;
@@ -43,8 +43,8 @@ static void detach(struct rpc_call *c)
     *p = c->next_client_call;
     c->next = s->gone;
     s->gone = c;
-    c->client_call->call = NULL;
-    c->client_call = NULL;
+    c->client_call->call = nullptr;
+    c->client_call = nullptr;
 }
 
 void client_call_end(struct rpc_call *c, enum grpc_code code, const char *text)
@@ -53,19 +53,19 @@ void client_call_end(struct rpc_call *c, enum grpc_code code, const char *text)
 
     a->status = c->status;
     detach(c);
-    a->done(a, code, text != NULL ? text : "", c->reply, c->reply_size);
+    a->done(a, code, text != nullptr ? text : "", c->reply, c->reply_size);
 }
 
 static void close_call(struct rpc_call *c)
 {
-    if (c->method->on_close != NULL) {
+    if (c->method->on_close != nullptr) {
         c->method->on_close(c);
     }
 }
 
 void client_calls_end_all(struct process *p)
 {
-    while (p->client_calls != NULL) {
+    while (p->client_calls != nullptr) {
         struct rpc_call *c = p->client_calls;
 
         close_call(c);
@@ -78,7 +78,7 @@ void calls_cancel(struct client_call *a)
 {
     struct rpc_call *c = a->call;
 
-    if (c != NULL) {
+    if (c != nullptr) {
         close_call(c);
         detach(c);
     }
@@ -130,7 +130,7 @@ void calls_half_close(struct client_call *a)
 
 void calls_has_read_all(struct client_call *a)
 {
-    if (a->call->method->on_sent != NULL) {
+    if (a->call->method->on_sent != nullptr) {
         a->call->method->on_sent(a->call);
     }
 }
@@ -139,7 +139,7 @@ void calls_each_client_call(struct process *p,
                             void (*visit)(struct process *p,
                                           struct client_call *a))
 {
-    for (struct rpc_call *c = p->client_calls; c != NULL;
+    for (struct rpc_call *c = p->client_calls; c != nullptr;
          c = c->next_client_call) {
         visit(p, c->client_call);
     }
@@ -152,7 +152,7 @@ bool client_call_metadata(const struct rpc_call *c, const char *name,
 {
     const struct client_call *a = c->client_call;
 
-    for (size_t i = 0; a != NULL && i < a->n_metadata; i++) {
+    for (size_t i = 0; a != nullptr && i < a->n_metadata; i++) {
         if (strcmp(a->metadata[i].name, name) == 0) {
             *value = a->metadata[i].value;
             return true;
@@ -163,17 +163,17 @@ bool client_call_metadata(const struct rpc_call *c, const char *name,
 
 void rpc_call_set_outcome(struct rpc_call *c, enum rpc_outcome outcome)
 {
-    if (c->client_call != NULL) {
+    if (c->client_call != nullptr) {
         c->client_call->outcome = outcome;
     }
 }
 
 uint8_t *client_call_reserve(struct rpc_call *c, size_t size)
 {
-    if (c->client_call->take != NULL) {
+    if (c->client_call->take != nullptr) {
         return c->client_call->take(c->client_call, size);
     }
-    ASSERT(c->reply == NULL);
+    ASSERT(c->reply == nullptr);
     c->reply_size = size;
     c->reply = raft_mem_alloc(size + 1, 1);
     return c->reply;

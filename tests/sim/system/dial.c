@@ -113,14 +113,14 @@ static const char *resolve(struct cluster *c, struct dial_name *name,
 
         at_us = name->done_us < at_us ? name->done_us : at_us;
         *end_us = at_us > *end_us ? at_us : *end_us;
-        return NULL;
+        return nullptr;
     }
     if (name->done_us > *end_us + timeout_us) {
         *end_us += timeout_us;
         return "the DNS lookup has no response yet";
     }
     *end_us = name->done_us;
-    return name->succeeds ? NULL : "the DNS lookup has failed";
+    return name->succeeds ? nullptr : "the DNS lookup has failed";
 }
 
 const char *dial(struct process *p, struct dial_names *names,
@@ -132,14 +132,14 @@ const char *dial(struct process *p, struct dial_names *names,
     uint64_t handshake_us =
         2 * cluster_between(c, q->delay_min_us, q->delay_max_us) *
         HANDSHAKE_ROUND_TRIPS;
-    const char *error = NULL;
+    const char *error = nullptr;
 
     ASSERT(timeout_ms > 0);
     *end_us = cluster_now(c);
     if (c->options.lookup_us > 0) {
         error = resolve(c, find_name(names, address), timeout_us, end_us);
     }
-    if (error != NULL) {
+    if (error != nullptr) {
         return error;
     }
     if (handshake_us > timeout_us) {
@@ -148,5 +148,5 @@ const char *dial(struct process *p, struct dial_names *names,
     }
     *end_us += handshake_us;
     c->stats.distant_connections += c->options.round_trip_us > 0;
-    return NULL;
+    return nullptr;
 }

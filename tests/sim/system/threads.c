@@ -94,7 +94,7 @@ bool threads_try(struct process *p, void (*fn)(void *), void *arg)
 
 static void die(const char *text)
 {
-    if (current == NULL || die_target == NULL) {
+    if (current == nullptr || die_target == nullptr) {
         (void)fprintf(stderr, "%s\n", text);
         abort();
     }
@@ -105,7 +105,7 @@ static void die(const char *text)
 
 static void write_line(enum log_level level, const char *text)
 {
-    if (current == NULL) {
+    if (current == nullptr) {
         if (level == LOG_ERROR) {
             (void)fprintf(stderr, "%s\n", text);
         }
@@ -135,7 +135,7 @@ int __wrap_clock_gettime(clockid_t clock, struct timespec *now)
 {
     const struct cluster *c;
 
-    if (current == NULL) {
+    if (current == nullptr) {
         return __real_clock_gettime(clock, now);
     }
     c = current->cluster;
@@ -155,7 +155,7 @@ ssize_t __wrap_getrandom(void *to, size_t size, unsigned flags)
 {
     uint64_t number;
 
-    if (current == NULL) {
+    if (current == nullptr) {
         return __real_getrandom(to, size, flags);
     }
     ASSERT(size == sizeof number); /* random_u64() */
@@ -217,7 +217,7 @@ static void run_background(void *arg)
     struct worker *w = arg;
 
     w->tidies =
-        w->config.background != NULL && w->config.background(w->config.context);
+        w->config.background != nullptr && w->config.background(w->config.context);
 }
 
 static void report(void *arg)
@@ -241,7 +241,7 @@ static bool report_all(struct worker *w)
      * The worker stays busy meanwhile, so jobs that a report submits form the
      * next batch.
      */
-    while ((j = STAILQ_FIRST(&w->running)) != NULL &&
+    while ((j = STAILQ_FIRST(&w->running)) != nullptr &&
            (ok || w->process->dying)) {
         STAILQ_REMOVE_HEAD(&w->running, link);
         if (!threads_try(w->process, report, j)) {
@@ -305,7 +305,7 @@ static void finish_batch(struct worker *w)
 /* In a dying process this only frees memory, because its disk has stopped. */
 void worker_free(struct worker *w)
 {
-    if (w == NULL) {
+    if (w == nullptr) {
         return;
     }
     for (;;) {
@@ -318,7 +318,7 @@ void worker_free(struct worker *w)
         }
         finish_batch(w);
     }
-    w->process->workers[w->number] = NULL;
+    w->process->workers[w->number] = nullptr;
     free(w);
 }
 
@@ -327,7 +327,7 @@ void threads_finish_log(struct process *p)
     for (size_t i = 0; i < p->n_workers; i++) {
         const struct worker *w = p->workers[i];
 
-        while (w != NULL && strcmp(w->config.name, "log") == 0 && w->busy) {
+        while (w != nullptr && strcmp(w->config.name, "log") == 0 && w->busy) {
             if (!threads_work_done(p, i)) {
                 longjmp(*die_target, 1); /* the process has ended */
             }
@@ -348,7 +348,7 @@ int __wrap_pthread_cond_timedwait(pthread_cond_t *cond, pthread_mutex_t *mutex,
 {
     static const struct disk_faults none;
 
-    if (current == NULL) {
+    if (current == nullptr) {
         return __real_pthread_cond_timedwait(cond, mutex, end);
     }
     /* Otherwise it has mistaken another error for a full disk, and would retry
@@ -378,7 +378,7 @@ static struct stall longest_batch(const struct process *p)
     for (size_t i = 0; i < p->n_workers; i++) {
         const struct worker *w = p->workers[i];
 
-        if (w != NULL && w->busy && w->ticks > longest.ticks) {
+        if (w != nullptr && w->busy && w->ticks > longest.ticks) {
             longest = (struct stall){w->ticks, w->config.name};
         }
     }
@@ -390,7 +390,7 @@ struct stall stall_tick(void)
     for (size_t i = 0; i < current->n_workers; i++) {
         struct worker *w = current->workers[i];
 
-        if (w != NULL && w->busy && w->config.uses_disk) {
+        if (w != nullptr && w->busy && w->config.uses_disk) {
             w->ticks++;
         }
     }
@@ -447,7 +447,7 @@ void looptimer_free(struct looptimer *t)
 {
     struct looptimer **p;
 
-    if (t == NULL) {
+    if (t == nullptr) {
         return;
     }
     for (p = &t->process->timers; *p != t;) {
@@ -468,10 +468,10 @@ bool threads_timer(struct process *p, uint64_t number)
 {
     struct looptimer *t = p->timers;
 
-    while (t != NULL && t->number != number) {
+    while (t != nullptr && t->number != number) {
         t = t->next;
     }
-    if (t == NULL) {
+    if (t == nullptr) {
         return true; /* it was stopped */
     }
     if (t->repeats) {

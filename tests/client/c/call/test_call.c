@@ -27,7 +27,7 @@ static struct pawl *open_at(const char *endpoints, uint32_t timeout_ms)
     };
     struct pawl *opened = pawl_open(&o, error);
 
-    ck_assert_msg(opened != NULL, "%s", error);
+    ck_assert_msg(opened != nullptr, "%s", error);
     return opened;
 }
 
@@ -56,17 +56,17 @@ static void teardown(void)
 
 static enum pawl_status put(const char *key, const char *value)
 {
-    return pawl_put(p, pawl_text(key), pawl_text(value), NULL, NULL);
+    return pawl_put(p, pawl_text(key), pawl_text(value), nullptr, nullptr);
 }
 
 static enum pawl_status get(const char *key)
 {
-    return pawl_get(p, pawl_text(key), NULL, NULL);
+    return pawl_get(p, pawl_text(key), nullptr, nullptr);
 }
 
 static void ck_assert_says(const char *words)
 {
-    ck_assert_msg(strstr(pawl_error(p), words) != NULL, "'%s' lacks '%s'",
+    ck_assert_msg(strstr(pawl_error(p), words) != nullptr, "'%s' lacks '%s'",
                   pawl_error(p), words);
 }
 
@@ -78,12 +78,12 @@ TEST(get_returns_the_put_value)
     struct pawl_put_result *done;
 
     ck_assert_int_eq(
-        pawl_put(p, pawl_text("colour"), pawl_text("blue"), NULL, &done),
+        pawl_put(p, pawl_text("colour"), pawl_text("blue"), nullptr, &done),
         PAWL_OK);
     ck_assert_int_eq(done->header.revision, 3);
     ck_assert(done->header.cluster_id == UINT64_C(0xfedcba9876543210));
     ck_assert_ptr_null(done->prev_kv);
-    ck_assert_int_eq(pawl_get(p, pawl_text("colour"), NULL, &got), PAWL_OK);
+    ck_assert_int_eq(pawl_get(p, pawl_text("colour"), nullptr, &got), PAWL_OK);
     ck_assert_uint_eq(got->n_kvs, 1);
     ck_assert_str_eq(got->kvs[0].key.data, "colour");
     ck_assert_str_eq(got->kvs[0].value.data, "blue");
@@ -99,9 +99,9 @@ TEST(bytes_of_any_kind_pass_unchanged)
     const struct pawl_bytes key = pawl_bytes_of("a\0\xff\n", 4);
     struct pawl_get_result *got;
 
-    ck_assert_int_eq(pawl_put(p, key, pawl_bytes_of(NULL, 0), NULL, NULL),
+    ck_assert_int_eq(pawl_put(p, key, pawl_bytes_of(nullptr, 0), nullptr, nullptr),
                      PAWL_OK);
-    ck_assert_int_eq(pawl_get(p, key, NULL, &got), PAWL_OK);
+    ck_assert_int_eq(pawl_get(p, key, nullptr, &got), PAWL_OK);
     ck_assert_uint_eq(got->kvs[0].key.size, 4);
     ck_assert_mem_eq(got->kvs[0].key.data, key.data, 4);
     ck_assert_uint_eq(got->kvs[0].value.size, 0);
@@ -111,7 +111,7 @@ TEST(bytes_of_any_kind_pass_unchanged)
 
 static void ck_assert_min_revision(struct pawl_get_options o, const char *sent)
 {
-    ck_assert_int_eq(pawl_get(p, pawl_text("k"), &o, NULL), PAWL_OK);
+    ck_assert_int_eq(pawl_get(p, pawl_text("k"), &o, nullptr), PAWL_OK);
     ck_assert_str_eq(one.min_revision, sent);
     ck_assert(!one.serializable); /* an etcd would ignore the revision */
 }
@@ -138,7 +138,7 @@ TEST(absent_key_is_not_an_error)
 {
     struct pawl_get_result *got;
 
-    ck_assert_int_eq(pawl_get(p, pawl_text("nope"), NULL, &got), PAWL_OK);
+    ck_assert_int_eq(pawl_get(p, pawl_text("nope"), nullptr, &got), PAWL_OK);
     ck_assert_uint_eq(got->n_kvs, 0);
     pawl_free(got);
 }
@@ -170,11 +170,11 @@ TEST(range_options_set_the_range_end, .runs = ARRAY_LENGTH(ranges))
     };
     struct pawl_bytes key = pawl_bytes_of(ranges[_i].key, ranges[_i].key_size);
 
-    ck_assert_int_eq(pawl_get(p, key, &o, NULL), PAWL_OK);
+    ck_assert_int_eq(pawl_get(p, key, &o, nullptr), PAWL_OK);
     ck_assert_uint_eq(one.range_end_size, ranges[_i].end_size);
     ck_assert_mem_eq(one.range_end, ranges[_i].end, ranges[_i].end_size);
     one.range_end_size = 99;
-    ck_assert_int_eq(pawl_delete(p, key, &d, NULL), PAWL_OK);
+    ck_assert_int_eq(pawl_delete(p, key, &d, nullptr), PAWL_OK);
     ck_assert_uint_eq(one.range_end_size, ranges[_i].end_size);
     ck_assert_mem_eq(one.range_end, ranges[_i].end, ranges[_i].end_size);
 }
@@ -184,10 +184,10 @@ TEST(delete_of_all_keys_needs_its_option, .runs = 2)
     struct pawl_delete_options d = {.prefix = _i == 0, .from_key = _i == 1};
     struct pawl_txn *t = pawl_txn_new();
 
-    ck_assert_int_eq(pawl_delete(p, pawl_text(""), &d, NULL), PAWL_INVALID);
+    ck_assert_int_eq(pawl_delete(p, pawl_text(""), &d, nullptr), PAWL_INVALID);
     ck_assert_says("all_keys");
     pawl_txn_delete(t, pawl_text(""), &d);
-    ck_assert_int_eq(pawl_txn_commit(p, t, NULL, NULL), PAWL_INVALID);
+    ck_assert_int_eq(pawl_txn_commit(p, t, nullptr, nullptr), PAWL_INVALID);
     ck_assert_says("all_keys");
     ck_assert_uint_eq(fake_calls(&one, FAKE_DELETE), 0);
     pawl_txn_free(t);
@@ -198,8 +198,8 @@ TEST(two_range_options_are_rejected_by_the_library)
     struct pawl_get_options o = {.prefix = true, .from_key = true};
     struct pawl_delete_options d = {.prefix = true, .end = {"z", 1}};
 
-    ck_assert_int_eq(pawl_get(p, pawl_text("a"), &o, NULL), PAWL_INVALID);
-    ck_assert_int_eq(pawl_delete(p, pawl_text("a"), &d, NULL), PAWL_INVALID);
+    ck_assert_int_eq(pawl_get(p, pawl_text("a"), &o, nullptr), PAWL_INVALID);
+    ck_assert_int_eq(pawl_delete(p, pawl_text("a"), &d, nullptr), PAWL_INVALID);
     ck_assert_says("only one");
     ck_assert_uint_eq(fake_calls(&one, FAKE_RANGE), 0);
     ck_assert_uint_eq(fake_calls(&one, FAKE_DELETE), 0);
@@ -210,7 +210,7 @@ TEST(fence_is_sent_as_metadata)
     struct pawl_fence fence = {{"n/\x01", 3}, INT64_MAX};
     struct pawl_put_options o = {.fence = &fence};
 
-    ck_assert_int_eq(pawl_put(p, pawl_text("k"), pawl_text("v"), &o, NULL),
+    ck_assert_int_eq(pawl_put(p, pawl_text("k"), pawl_text("v"), &o, nullptr),
                      PAWL_OK);
     ck_assert_str_eq(one.fence_key, "n/\x01");
     ck_assert_str_eq(one.fence_token, "9223372036854775807");
@@ -231,10 +231,10 @@ TEST(fenced_write_never_reaches_a_server_without_fences)
     p = open_at(one.address, 5000);
     ck_assert_int_eq(put("k", "v"), PAWL_OK);
     ck_assert_int_eq(
-        pawl_put(p, pawl_text("k"), pawl_text("new"), &put_options, NULL),
+        pawl_put(p, pawl_text("k"), pawl_text("new"), &put_options, nullptr),
         PAWL_UNSUPPORTED);
     ck_assert_says("nothing was written");
-    ck_assert_int_eq(pawl_delete(p, pawl_text("k"), &delete_options, NULL),
+    ck_assert_int_eq(pawl_delete(p, pawl_text("k"), &delete_options, nullptr),
                      PAWL_UNSUPPORTED);
     ck_assert_uint_eq(fake_calls(&one, FAKE_PUT), 1);
     ck_assert_uint_eq(fake_calls(&one, FAKE_DELETE), 0);
@@ -250,12 +250,12 @@ TEST(transaction_is_built_step_by_step)
     ck_assert_int_eq(put("k", "v"), PAWL_OK);
     pawl_txn_if(t, PAWL_KEY_MOD_REVISION, pawl_text("a"), PAWL_EQUAL, 5);
     pawl_txn_if_value(t, pawl_text("b"), PAWL_LESS, pawl_text("x"));
-    pawl_txn_put(t, pawl_text("a"), pawl_text("1"), NULL);
-    pawl_txn_get(t, pawl_text("k"), NULL);
+    pawl_txn_put(t, pawl_text("a"), pawl_text("1"), nullptr);
+    pawl_txn_get(t, pawl_text("k"), nullptr);
     pawl_txn_else(t);
     pawl_txn_delete(t, pawl_text("c"), &prefix);
     for (int i = 0; i < 2; i++) {
-        ck_assert_int_eq(pawl_txn_commit(p, t, i == 0 ? NULL : &fence, &r),
+        ck_assert_int_eq(pawl_txn_commit(p, t, i == 0 ? nullptr : &fence, &r),
                          PAWL_OK);
         ck_assert_str_eq(one.txn, "mod a = 5; value b < x: put a 1; get k : "
                                   "del c d");
@@ -268,7 +268,7 @@ TEST(transaction_is_built_step_by_step)
         pawl_free(r);
     }
     pawl_txn_free(t);
-    pawl_txn_free(NULL);
+    pawl_txn_free(nullptr);
 }
 
 TEST(revert_fails_if_a_key_has_changed_since_its_read)
@@ -291,7 +291,7 @@ TEST(sync_fails_if_a_key_has_changed_since_its_read)
 
     ck_assert_int_eq(put("k", "v"), PAWL_OK);
     one.comparisons_fail = true;
-    ck_assert_int_eq(ctl_sync(p, kvs, 2, &o, NULL), PAWL_REJECTED);
+    ck_assert_int_eq(ctl_sync(p, kvs, 2, &o, nullptr), PAWL_REJECTED);
     ck_assert_says("nothing was changed");
     ck_assert_str_eq(one.txn, "mod k = 3; mod l = 0: put k x; put l y:");
 }
@@ -302,7 +302,7 @@ TEST(wrong_transaction_is_rejected_when_it_is_committed)
     struct pawl_txn *t = pawl_txn_new();
 
     pawl_txn_get(t, pawl_text("a"), &both);
-    ck_assert_int_eq(pawl_txn_commit(p, t, NULL, NULL), PAWL_INVALID);
+    ck_assert_int_eq(pawl_txn_commit(p, t, nullptr, nullptr), PAWL_INVALID);
     ck_assert_says("only one");
     pawl_txn_free(t);
     ck_assert_uint_eq(fake_calls(&one, FAKE_TXN), 0);
@@ -321,10 +321,10 @@ TEST(I8_fence_of_an_operation_makes_its_transaction_invalid, .runs = 2)
     } else {
         pawl_txn_delete(t, pawl_text("a"), &d);
     }
-    ck_assert_int_eq(pawl_txn_commit(p, t, NULL, NULL), PAWL_INVALID);
+    ck_assert_int_eq(pawl_txn_commit(p, t, nullptr, nullptr), PAWL_INVALID);
     ck_assert_says("fence");
     pawl_txn_nest(outer, t);
-    ck_assert_int_eq(pawl_txn_commit(p, outer, NULL, NULL), PAWL_INVALID);
+    ck_assert_int_eq(pawl_txn_commit(p, outer, nullptr, nullptr), PAWL_INVALID);
     ck_assert_uint_eq(fake_calls(&one, FAKE_TXN), 0);
     pawl_txn_free(t);
     pawl_txn_free(outer);
@@ -334,18 +334,18 @@ TEST(password_without_a_user_is_rejected)
 {
     struct pawl_options o = {.password = "secret"};
 
-    ck_assert_ptr_null(pawl_open(&o, NULL));
+    ck_assert_ptr_null(pawl_open(&o, nullptr));
 }
 
 TEST(transaction_with_a_nested_write_is_not_retried)
 {
     struct pawl_txn *t = pawl_txn_new(), *nested = pawl_txn_new();
 
-    pawl_txn_put(nested, pawl_text("a"), pawl_text("1"), NULL);
+    pawl_txn_put(nested, pawl_text("a"), pawl_text("1"), nullptr);
     pawl_txn_nest(t, nested);
-    fake_respond_with(&one, FAKE_TXN, FAKE_DROP, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_TXN, FAKE_DROP, GRPC_OK, nullptr);
     fake_respond_with(&one, FAKE_TXN, FAKE_FAIL, GRPC_NOT_FOUND, "retried");
-    ck_assert_int_eq(pawl_txn_commit(p, t, NULL, NULL), PAWL_MAYBE_APPLIED);
+    ck_assert_int_eq(pawl_txn_commit(p, t, nullptr, nullptr), PAWL_MAYBE_APPLIED);
     pawl_txn_free(nested);
     pawl_txn_free(t);
 }
@@ -355,12 +355,12 @@ TEST(transaction_is_retried_only_if_it_reads)
     struct pawl_txn *t = pawl_txn_new();
 
     reopen(one.address, two.address, 5000);
-    pawl_txn_get(t, pawl_text("a"), NULL);
-    fake_respond_with(&one, FAKE_TXN, FAKE_DROP, GRPC_OK, NULL);
-    ck_assert_int_eq(pawl_txn_commit(p, t, NULL, NULL), PAWL_OK);
-    pawl_txn_put(t, pawl_text("a"), pawl_text("1"), NULL);
-    fake_respond_with(&two, FAKE_TXN, FAKE_DROP, GRPC_OK, NULL);
-    ck_assert_int_eq(pawl_txn_commit(p, t, NULL, NULL), PAWL_MAYBE_APPLIED);
+    pawl_txn_get(t, pawl_text("a"), nullptr);
+    fake_respond_with(&one, FAKE_TXN, FAKE_DROP, GRPC_OK, nullptr);
+    ck_assert_int_eq(pawl_txn_commit(p, t, nullptr, nullptr), PAWL_OK);
+    pawl_txn_put(t, pawl_text("a"), pawl_text("1"), nullptr);
+    fake_respond_with(&two, FAKE_TXN, FAKE_DROP, GRPC_OK, nullptr);
+    ck_assert_int_eq(pawl_txn_commit(p, t, nullptr, nullptr), PAWL_MAYBE_APPLIED);
     pawl_txn_free(t);
 }
 
@@ -381,7 +381,7 @@ TEST(result_is_null_after_a_failure)
 
     fake_respond_with(&one, FAKE_RANGE, FAKE_FAIL, status_code(ST_COMPACTED),
                       status_text(ST_COMPACTED));
-    ck_assert_int_eq(pawl_get(p, pawl_text("k"), NULL, &got),
+    ck_assert_int_eq(pawl_get(p, pawl_text("k"), nullptr, &got),
                      PAWL_OUT_OF_RANGE);
     ck_assert_ptr_null(got);
 }
@@ -429,7 +429,7 @@ TEST(write_leaves_an_endpoint_that_does_not_connect, .runs = 2)
 TEST(unresponsive_server_uses_half_of_the_time_of_a_read)
 {
     reopen(one.address, two.address, 600);
-    fake_respond_with(&one, FAKE_RANGE, FAKE_NO_RESPONSE, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_RANGE, FAKE_NO_RESPONSE, GRPC_OK, nullptr);
     ck_assert_int_eq(get("k"), PAWL_OK);
     ck_assert_uint_eq(fake_calls(&one, FAKE_RANGE), 1);
     ck_assert_uint_eq(fake_calls(&two, FAKE_RANGE), 1);
@@ -449,7 +449,7 @@ TEST(handle_stays_at_the_endpoint_that_served)
 
 TEST(read_is_retried_after_a_lost_connection)
 {
-    fake_respond_with(&one, FAKE_RANGE, FAKE_DROP, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_RANGE, FAKE_DROP, GRPC_OK, nullptr);
     ck_assert_int_eq(get("k"), PAWL_OK);
     ck_assert_uint_eq(fake_calls(&one, FAKE_RANGE), 2);
 }
@@ -478,7 +478,7 @@ TEST(no_reachable_server_is_reported_at_the_deadline)
 TEST(write_is_not_retried_when_its_connection_is_lost)
 {
     reopen(one.address, two.address, 5000);
-    fake_respond_with(&one, FAKE_PUT, FAKE_DROP, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_PUT, FAKE_DROP, GRPC_OK, nullptr);
     ck_assert_int_eq(put("k", "v"), PAWL_MAYBE_APPLIED);
     ck_assert_says("maybe applied: ");
     ck_assert_uint_eq(fake_calls(&one, FAKE_PUT), 1);
@@ -489,8 +489,8 @@ TEST(write_is_not_retried_when_its_connection_is_lost)
 TEST(delete_is_not_retried_when_its_connection_is_lost)
 {
     reopen(one.address, two.address, 5000);
-    fake_respond_with(&one, FAKE_DELETE, FAKE_DROP, GRPC_OK, NULL);
-    ck_assert_int_eq(pawl_delete(p, pawl_text("k"), NULL, NULL),
+    fake_respond_with(&one, FAKE_DELETE, FAKE_DROP, GRPC_OK, nullptr);
+    ck_assert_int_eq(pawl_delete(p, pawl_text("k"), nullptr, nullptr),
                      PAWL_MAYBE_APPLIED);
     ck_assert_uint_eq(fake_calls(&one, FAKE_DELETE), 1);
     ck_assert_uint_eq(fake_calls(&two, FAKE_DELETE), 0);
@@ -534,7 +534,7 @@ TEST(write_without_a_response_is_maybe_applied_at_the_deadline)
     uint64_t start = clock_ms();
 
     pawl_set_call_timeout(p, 150);
-    fake_respond_with(&one, FAKE_PUT, FAKE_NO_RESPONSE, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_PUT, FAKE_NO_RESPONSE, GRPC_OK, nullptr);
     ck_assert_int_eq(put("k", "v"), PAWL_MAYBE_APPLIED);
     ck_assert_uint_eq(clock_ms() - start, 150);
     ck_assert_uint_eq(fake_calls(&one, FAKE_PUT), 1);
@@ -543,7 +543,7 @@ TEST(write_without_a_response_is_maybe_applied_at_the_deadline)
 TEST(write_after_the_server_restarted_while_idle_is_applied)
 {
     /* The dead connection is noticed before the write goes into it. */
-    fake_respond_with(&one, FAKE_RANGE, FAKE_DROP, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_RANGE, FAKE_DROP, GRPC_OK, nullptr);
     ck_assert_int_eq(get("k"), PAWL_OK);
     ck_assert_int_eq(put("k", "v"), PAWL_OK);
     fake_stop(&one);
@@ -597,7 +597,7 @@ TEST(write_after_an_unanswered_write_uses_a_new_connection)
 TEST(slow_read_is_not_retried)
 {
     pawl_set_call_timeout(p, 1500);
-    fake_respond_with(&one, FAKE_RANGE, FAKE_NO_RESPONSE, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_RANGE, FAKE_NO_RESPONSE, GRPC_OK, nullptr);
     ck_assert_int_eq(get("k"), PAWL_TIMEOUT);
     ck_assert_uint_eq(fake_calls(&one, FAKE_RANGE), 1);
 }
@@ -605,8 +605,8 @@ TEST(slow_read_is_not_retried)
 TEST(read_ends_at_its_deadline)
 {
     pawl_set_call_timeout(p, 150);
-    fake_respond_with(&one, FAKE_RANGE, FAKE_NO_RESPONSE, GRPC_OK, NULL);
-    fake_respond_with(&one, FAKE_RANGE, FAKE_NO_RESPONSE, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_RANGE, FAKE_NO_RESPONSE, GRPC_OK, nullptr);
+    fake_respond_with(&one, FAKE_RANGE, FAKE_NO_RESPONSE, GRPC_OK, nullptr);
     ck_assert_int_eq(get("k"), PAWL_TIMEOUT);
     ck_assert_uint_eq(fake_calls(&one, FAKE_RANGE), 1);
 }
@@ -618,19 +618,19 @@ TEST(endpoint_status_uses_only_that_endpoint)
     Etcdserverpb__StatusResponse *r;
 
     reopen(one.address, two.address, 5000);
-    ck_assert_int_eq(ctl_call_endpoint(p, 1, "Maintenance/Status", NULL, &r),
+    ck_assert_int_eq(ctl_call_endpoint(p, 1, "Maintenance/Status", nullptr, &r),
                      PAWL_OK);
     ck_assert_str_eq(r->version, "3.5.0");
     ck_assert_uint_eq(r->leader, 2);
     ck_assert_str_eq(r->storageversion, "");
     pawl_free(r);
-    ck_assert_int_eq(ctl_call_endpoint(p, 1, "KV/Range", NULL, NULL), PAWL_OK);
+    ck_assert_int_eq(ctl_call_endpoint(p, 1, "KV/Range", nullptr, nullptr), PAWL_OK);
     ck_assert_uint_eq(fake_calls(&one, FAKE_STATUS), 0);
     ck_assert_uint_eq(fake_calls(&two, FAKE_STATUS), 1);
     ck_assert_uint_eq(fake_calls(&two, FAKE_RANGE), 1);
-    ck_assert_int_eq(ctl_call_endpoint(p, 2, "Maintenance/Status", NULL, &r),
+    ck_assert_int_eq(ctl_call_endpoint(p, 2, "Maintenance/Status", nullptr, &r),
                      PAWL_INVALID);
-    ck_assert_int_eq(ctl_call_endpoint(p, 2, "Cluster/MemberList", NULL, NULL),
+    ck_assert_int_eq(ctl_call_endpoint(p, 2, "Cluster/MemberList", nullptr, nullptr),
                      PAWL_INVALID);
     ck_assert_str_eq(pawl_endpoint(p, 1), two.address);
     ck_assert_ptr_null(pawl_endpoint(p, 2));
@@ -661,13 +661,13 @@ TEST(endpoints_of_different_clusters_get_no_request)
     snprintf(list, sizeof(list), "%s,%s,%s", dead, one.address, two.address);
     two.cluster_id = 0xb;
     pawl_close(p);
-    p = pawl_open(&o, NULL);
+    p = pawl_open(&o, nullptr);
     ck_assert_int_eq(put("k", "v"), PAWL_CLUSTER_ID_MISMATCH);
     ck_assert_says("different clusters");
     ck_assert_says(two.address);
     ck_assert_int_eq(get("k"), PAWL_CLUSTER_ID_MISMATCH);
-    ck_assert_int_eq(pawl_watch_start(p, pawl_text("k"), NULL, &w), PAWL_OK);
-    ck_assert_int_eq(pawl_watch_next(w, -1, NULL), PAWL_CLUSTER_ID_MISMATCH);
+    ck_assert_int_eq(pawl_watch_start(p, pawl_text("k"), nullptr, &w), PAWL_OK);
+    ck_assert_int_eq(pawl_watch_next(w, -1, nullptr), PAWL_CLUSTER_ID_MISMATCH);
     pawl_watch_stop(w);
     ck_assert_uint_eq(fake_calls(&one, FAKE_PUT) + fake_calls(&two, FAKE_PUT),
                       0);
@@ -685,7 +685,7 @@ TEST(handle_requires_the_cluster_id_that_its_waiter_received)
     struct pawl_hold *hold;
 
     reopen(one.address, two.address, 60000);
-    ck_assert_int_eq(pawl_lock_hold_start(p, pawl_text("l"), NULL, &w),
+    ck_assert_int_eq(pawl_lock_hold_start(p, pawl_text("l"), nullptr, &w),
                      PAWL_OK);
     ready.fd = pawl_waiter_fd(w);
     ck_assert_int_eq(poll(&ready, 1, -1), 1);

@@ -35,5 +35,5 @@ TEST(status_has_a_text)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -39,7 +39,7 @@ TEST(endpoint_list_is_parsed, .runs = ARRAY_LENGTH(good))
     size_t n = 0;
 
     ck_assert(endpoints_parse(good[_i].list, false, &e, error));
-    while (n < 4 && good[_i].addresses[n] != NULL) {
+    while (n < 4 && good[_i].addresses[n] != nullptr) {
         ck_assert_uint_lt(n, e.n);
         ck_assert_str_eq(e.addresses[n], good[_i].addresses[n]);
         n++;
@@ -84,7 +84,7 @@ TEST(wrong_endpoint_list_is_rejected_with_a_reason, .runs = ARRAY_LENGTH(bad))
 
     ck_assert(!endpoints_parse(bad[_i].list, false, &e, error));
     ck_assert_uint_eq(e.n, 0);
-    ck_assert_msg(strstr(error, bad[_i].says) != NULL, "'%s' says: %s",
+    ck_assert_msg(strstr(error, bad[_i].says) != nullptr, "'%s' says: %s",
                   bad[_i].list, error);
     ck_assert_ptr_null(strstr(error, "secret"));
 }
@@ -119,7 +119,7 @@ TEST(too_long_endpoint_list_is_rejected)
 TEST(clone_has_the_last_known_addresses)
 {
     const struct pawl_options options = {.endpoints = "member.test:2379"};
-    struct pawl *p = pawl_open(&options, NULL), *clone;
+    struct pawl *p = pawl_open(&options, nullptr), *clone;
 
     dns_cache_set(rpc_loop_dns_cache(p->loop), "member.test:2379",
                   "10.0.0.1:2379");
@@ -140,15 +140,15 @@ TEST(copy_of_a_handle_has_its_certificates_even_if_the_files_are_gone)
     int fd = mkstemp(name);
     struct pawl_options o = {.endpoints = "https://127.0.0.1:1",
                              .ca_file = name};
-    char error[PAWL_ERROR_BYTES], *text = NULL;
+    char error[PAWL_ERROR_BYTES], *text = nullptr;
     struct pawl *p, *copy;
     struct cert ca;
 
-    ck_assert(cert_create(&request, NULL, &ca, &text));
+    ck_assert(cert_create(&request, nullptr, &ca, &text));
     ck_assert_int_gt(write(fd, ca.certificate, strlen(ca.certificate)), 0);
     close(fd);
     p = pawl_open(&o, error);
-    ck_assert_msg(p != NULL, "%s", error);
+    ck_assert_msg(p != nullptr, "%s", error);
     unlink(name);
     copy = pawl_clone(p);
     ck_assert_ptr_eq(copy->shared->tls, p->shared->tls);
@@ -159,5 +159,5 @@ TEST(copy_of_a_handle_has_its_certificates_even_if_the_files_are_gone)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -80,5 +80,5 @@ TEST(most_useful_error_comes_first, .runs = ARRAY_LENGTH(table))
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

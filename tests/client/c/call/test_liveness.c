@@ -25,7 +25,7 @@ static void setup(void)
     fake_start(&two);
     one.has_sessions = two.has_sessions = true;
     snprintf(list, sizeof(list), "%s,%s", one.address, two.address);
-    p = pawl_open(&o, NULL);
+    p = pawl_open(&o, nullptr);
 }
 
 static void teardown(void)
@@ -39,7 +39,7 @@ static void teardown(void)
 
 static enum pawl_status put(void)
 {
-    return pawl_put(p, pawl_text("k"), pawl_text("v"), NULL, NULL);
+    return pawl_put(p, pawl_text("k"), pawl_text("v"), nullptr, nullptr);
 }
 
 static uint64_t time_put(void)
@@ -52,7 +52,7 @@ static uint64_t time_put(void)
 
 TEST(write_with_a_sequence_leaves_an_unresponsive_member)
 {
-    fake_respond_with(&one, FAKE_PUT, FAKE_HELD, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_PUT, FAKE_HELD, GRPC_OK, nullptr);
     ck_assert_uint_eq(time_put(), LEAVE_MS);
     ck_assert_str_eq(two.sequences, "s1/64 ");
     ck_assert_uint_eq(time_put(), 0);
@@ -68,7 +68,7 @@ TEST(write_without_a_sequence_stays_at_an_unresponsive_member, .runs = 2)
     ck_assert_int_eq(pawl_compare_endpoints(p), PAWL_OK);
     pawl_connection(p, 0, false)->is_suspect = _i == 0;
     pawl_set_call_timeout(p, 700);
-    fake_respond_with(&one, FAKE_PUT, FAKE_HELD, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_PUT, FAKE_HELD, GRPC_OK, nullptr);
     ck_assert_int_eq(put(), PAWL_MAYBE_APPLIED);
     ck_assert_uint_eq(clock_ms() - start_ms, 700);
     ck_assert_uint_eq(fake_calls(&two, FAKE_PUT), 0);
@@ -78,26 +78,26 @@ TEST(write_without_a_sequence_stays_at_an_unresponsive_member, .runs = 2)
 TEST(busy_member_keeps_its_call_and_gets_ever_fewer_health_checks)
 {
     pawl_set_call_timeout(p, 3000);
-    fake_respond_with(&one, FAKE_PUT, FAKE_NO_RESPONSE, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_PUT, FAKE_NO_RESPONSE, GRPC_OK, nullptr);
     ck_assert_uint_eq(time_put(), 1500);
     ck_assert_uint_eq(fake_calls(&one, FAKE_HEALTH_CHECK), 3);
 }
 
 TEST(member_that_was_left_gets_a_longer_wait)
 {
-    fake_respond_with(&one, FAKE_PUT, FAKE_NO_RESPONSE, GRPC_OK, NULL);
-    fake_respond_with(&one, FAKE_HEALTH_CHECK, FAKE_NO_RESPONSE, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_PUT, FAKE_NO_RESPONSE, GRPC_OK, nullptr);
+    fake_respond_with(&one, FAKE_HEALTH_CHECK, FAKE_NO_RESPONSE, GRPC_OK, nullptr);
     ck_assert_uint_eq(time_put(), LEAVE_MS);
     p->breakers[0] = (struct breaker){};
     p->current = 0;
-    fake_respond_with(&one, FAKE_PUT, FAKE_HELD, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_PUT, FAKE_HELD, GRPC_OK, nullptr);
     ck_assert_uint_eq(time_put(), 150 + 250 * 5 / 4);
 }
 
 TEST(only_endpoint_gets_a_new_connection_after_the_same_wait)
 {
     pawl_close(p);
-    p = pawl_open(&(struct pawl_options){.endpoints = one.address}, NULL);
+    p = pawl_open(&(struct pawl_options){.endpoints = one.address}, nullptr);
     ck_assert_int_eq(put(), PAWL_OK);
     ck_assert_uint_eq(fake_lose_silently(&one), 1);
     ck_assert_uint_eq(time_put(), LEAVE_MS);
@@ -106,14 +106,14 @@ TEST(only_endpoint_gets_a_new_connection_after_the_same_wait)
 static void stop_running(struct timer *t)
 {
     (void)t;
-    (void)poll(NULL, 0, 400);
+    (void)poll(nullptr, 0, 400);
 }
 
 TEST(wait_in_which_the_client_did_not_run_is_retried)
 {
     struct timer pause = {.fire = stop_running};
 
-    fake_respond_with(&one, FAKE_PUT, FAKE_HELD, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_PUT, FAKE_HELD, GRPC_OK, nullptr);
     timer_set(p->base, &pause, clock_ms() + 200);
     ck_assert_uint_eq(time_put(), 200 + 400 + 250);
 }
@@ -121,18 +121,18 @@ TEST(wait_in_which_the_client_did_not_run_is_retried)
 /* The engine has connections of its own. */
 TEST(renewal_or_call_of_the_program_takes_the_streams_along, .runs = 2)
 {
-    struct pawl_keepalive *k = NULL;
+    struct pawl_keepalive *k = nullptr;
     struct pawl_watch *w;
     uint64_t start_ms = clock_ms();
 
     one.confirms_watches = true;
-    ck_assert_int_eq(pawl_watch_start(p, pawl_text("a"), NULL, &w), PAWL_OK);
+    ck_assert_int_eq(pawl_watch_start(p, pawl_text("a"), nullptr, &w), PAWL_OK);
     fake_await_calls(&one, FAKE_RENEW, 1); /* it shows that this is no etcd */
     if (_i == 0) {
-        fake_respond_with(&one, FAKE_RENEW, FAKE_HELD, GRPC_OK, NULL);
+        fake_respond_with(&one, FAKE_RENEW, FAKE_HELD, GRPC_OK, nullptr);
         k = pawl_keepalive_start(p, 7, 1000);
     } else {
-        fake_respond_with(&one, FAKE_PUT, FAKE_HELD, GRPC_OK, NULL);
+        fake_respond_with(&one, FAKE_PUT, FAKE_HELD, GRPC_OK, nullptr);
         ck_assert_int_eq(put(), PAWL_OK);
     }
     fake_await_calls(&two, FAKE_WATCH, 1);
@@ -145,12 +145,12 @@ TEST(renewal_that_times_out_at_a_busy_member_ends_no_other_call)
 {
     struct pawl_keepalive *slow, *fast;
 
-    fake_respond_with(&one, FAKE_RENEW, FAKE_NO_RESPONSE, GRPC_OK, NULL);
-    fake_respond_with(&one, FAKE_RENEW, FAKE_NO_RESPONSE, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_RENEW, FAKE_NO_RESPONSE, GRPC_OK, nullptr);
+    fake_respond_with(&one, FAKE_RENEW, FAKE_NO_RESPONSE, GRPC_OK, nullptr);
     slow = pawl_keepalive_start(p, 7, 1000);
     fake_await_calls(&one, FAKE_RENEW, 1);
     fast = pawl_keepalive_start(p, 8, 2);
-    wait_until(pawl_keepalive_remaining_ms(fast) > 2000, poll(NULL, 0, 1));
+    wait_until(pawl_keepalive_remaining_ms(fast) > 2000, poll(nullptr, 0, 1));
     ck_assert_uint_eq(fake_calls(&two, FAKE_RENEW), 1);
     /* Not renewed. */
     ck_assert_uint_gt(pawl_keepalive_remaining_ms(slow), 60000);

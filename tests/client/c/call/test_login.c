@@ -19,7 +19,7 @@ static void setup(void)
 
     fake_start(&f);
     o.endpoints = f.address;
-    p = pawl_open(&o, NULL);
+    p = pawl_open(&o, nullptr);
 }
 
 static void teardown(void)
@@ -30,7 +30,7 @@ static void teardown(void)
 
 static enum pawl_status put(void)
 {
-    return pawl_put(p, pawl_text("k"), pawl_text("v"), NULL, NULL);
+    return pawl_put(p, pawl_text("k"), pawl_text("v"), nullptr, nullptr);
 }
 
 TEST(one_login_is_enough_for_all_requests)
@@ -69,12 +69,12 @@ TEST(a_wait_for_a_lock_outlasts_several_restarts)
     struct pawl_hold *h;
 
     for (int i = 0; i < 3; i++) {
-        fake_respond_with(&f, FAKE_ACQUIRE, FAKE_DROP, GRPC_OK, NULL);
+        fake_respond_with(&f, FAKE_ACQUIRE, FAKE_DROP, GRPC_OK, nullptr);
         fake_respond_with(&f, FAKE_ACQUIRE, FAKE_FAIL, GRPC_UNAUTHENTICATED,
                           INVALID);
     }
     fake_set_ttl(&f, 60);
-    ck_assert_msg(pawl_lock_hold(p, pawl_text("l"), NULL, &h) == PAWL_OK, "%s",
+    ck_assert_msg(pawl_lock_hold(p, pawl_text("l"), nullptr, &h) == PAWL_OK, "%s",
                   pawl_error(p));
     ck_assert_uint_eq(fake_calls(&f, FAKE_LOGIN), 4);
     ck_assert_int_eq(pawl_hold_release(p, h), PAWL_OK);
@@ -89,11 +89,11 @@ TEST(a_watch_outlasts_several_logins)
     for (int i = 0; i < 3; i++) {
         fake_respond_with(&f, FAKE_WATCH, FAKE_FAIL, GRPC_UNAUTHENTICATED,
                           INVALID);
-        fake_respond_with(&f, FAKE_WATCH, FAKE_DROP, GRPC_OK, NULL);
+        fake_respond_with(&f, FAKE_WATCH, FAKE_DROP, GRPC_OK, nullptr);
     }
     pawl_set_call_timeout(p, 600000);
     ck_assert_int_eq(pawl_watch_start(p, pawl_text("k"), &o, &w), PAWL_OK);
-    ck_assert_int_eq(pawl_watch_next(w, -1, NULL), PAWL_OK);
+    ck_assert_int_eq(pawl_watch_next(w, -1, nullptr), PAWL_OK);
     pawl_watch_stop(w);
 }
 
@@ -104,7 +104,7 @@ TEST(waiters_that_start_together_share_one_login)
 
     pawl_set_call_timeout(p, 600000);
     for (size_t i = 0; i < ARRAY_LENGTH(w); i++) {
-        ck_assert_int_eq(pawl_lock_hold_start(p, pawl_text("l"), NULL, &w[i]),
+        ck_assert_int_eq(pawl_lock_hold_start(p, pawl_text("l"), nullptr, &w[i]),
                          PAWL_OK);
     }
     for (size_t i = 0; i < ARRAY_LENGTH(w); i++) {
@@ -122,8 +122,8 @@ TEST(a_call_that_waits_for_the_login_of_another_ends_at_its_deadline)
     struct pawl_hold *h;
 
     pawl_set_call_timeout(p, 600000);
-    fake_respond_with(&f, FAKE_LOGIN, FAKE_NO_RESPONSE, GRPC_OK, NULL);
-    ck_assert_int_eq(pawl_lock_hold_start(p, pawl_text("a"), NULL, &first),
+    fake_respond_with(&f, FAKE_LOGIN, FAKE_NO_RESPONSE, GRPC_OK, nullptr);
+    ck_assert_int_eq(pawl_lock_hold_start(p, pawl_text("a"), nullptr, &first),
                      PAWL_OK);
     fake_await_calls(&f, FAKE_LOGIN, 1);
     ck_assert_int_eq(
@@ -144,8 +144,8 @@ TEST(a_watch_does_not_begin_if_every_token_is_rejected)
                           INVALID);
     }
     pawl_set_call_timeout(p, 100);
-    ck_assert_int_eq(pawl_watch_start(p, pawl_text("k"), NULL, &w), PAWL_OK);
-    ck_assert_int_eq(pawl_watch_next(w, -1, NULL), PAWL_DENIED);
+    ck_assert_int_eq(pawl_watch_start(p, pawl_text("k"), nullptr, &w), PAWL_OK);
+    ck_assert_int_eq(pawl_watch_next(w, -1, nullptr), PAWL_DENIED);
     pawl_watch_stop(w);
 }
 
@@ -169,7 +169,7 @@ TEST(a_failed_login_ends_a_wait_only_if_none_has_succeeded, .runs = 2)
     }
     fake_respond_with(&f, FAKE_LOGIN, FAKE_FAIL, status_code(ST_AUTH_FAILED),
                       status_text(ST_AUTH_FAILED));
-    ck_assert_int_eq(pawl_lock_hold(p, pawl_text("l"), NULL, &h),
+    ck_assert_int_eq(pawl_lock_hold(p, pawl_text("l"), nullptr, &h),
                      _i == 1 ? PAWL_OK : PAWL_DENIED);
     ck_assert_int_eq(pawl_hold_release(p, h), PAWL_OK);
 }

@@ -155,7 +155,7 @@ static long number_of(const struct attempt *a, const char *name)
 {
     for (size_t i = 0; i < a->n_metadata; i++) {
         if (strcmp(a->metadata[i].name, name) == 0) {
-            return strtol((const char *)a->metadata[i].value.data, NULL, 10);
+            return strtol((const char *)a->metadata[i].value.data, nullptr, 10);
         }
     }
     return 0;
@@ -198,9 +198,9 @@ static void respond(struct attempt *a, const struct sent *s)
             s->lease == LEASE + model.session;
     }
     a->has_response = true;
-    if (r->take != NULL) {
+    if (r->take != nullptr) {
         (void)r->take(r->context, m);
-    } else if (r->convert != NULL) {
+    } else if (r->convert != nullptr) {
         a->result = r->convert(m);
     }
     free(m);
@@ -276,22 +276,22 @@ void attempt_stop(struct attempt *a)
 
 static enum pawl_status put(void)
 {
-    return pawl_put(p, pawl_text("k"), pawl_text("v"), NULL, NULL);
+    return pawl_put(p, pawl_text("k"), pawl_text("v"), nullptr, nullptr);
 }
 
 static enum pawl_status add_guard(void)
 {
-    return ctl_call(p, "Guards/Add", NULL, NULL);
+    return ctl_call(p, "Guards/Add", nullptr, nullptr);
 }
 
 static enum pawl_status revoke_lease(void)
 {
-    return pawl_lease_revoke(p, LEASE, NULL);
+    return pawl_lease_revoke(p, LEASE, nullptr);
 }
 
 static enum pawl_status release(void)
 {
-    return pawl_lock_release(p, pawl_text("l/7"), 1, NULL);
+    return pawl_lock_release(p, pawl_text("l/7"), 1, nullptr);
 }
 
 static const struct {
@@ -314,7 +314,7 @@ static void reset(enum start start)
 {
     model = (struct model){.token = -1};
     free(p->token);
-    p->token = NULL;
+    p->token = nullptr;
     p->login_ms = p->session.requested_ms = 0;
     session_forget(&p->session);
     if (start != NEW_HANDLE) {
@@ -338,7 +338,7 @@ static const char *find_status_error(size_t call, enum pawl_status st)
         return "it was applied twice";
     }
     if (st == PAWL_OK) {
-        return has_effect ? NULL : "it was not applied";
+        return has_effect ? nullptr : "it was not applied";
     }
     if (st != PAWL_MAYBE_APPLIED && has_effect) {
         return "the status says that nothing was changed";
@@ -349,7 +349,7 @@ static const char *find_status_error(size_t call, enum pawl_status st)
     if (calls[call].keeps_retrying && !model.was_unsafe && !ends_down) {
         return "it has given up";
     }
-    return NULL;
+    return nullptr;
 }
 
 static void run_script(size_t call, enum start start)
@@ -363,11 +363,11 @@ static void run_script(size_t call, enum start start)
     now_ms = START_MS; /* the test library has the same clock */
     deliver_delayed();
     fault = find_status_error(call, st);
-    for (size_t i = 0; fault != NULL && i < SCRIPT_MAX; i++) {
+    for (size_t i = 0; fault != nullptr && i < SCRIPT_MAX; i++) {
         snprintf(events + strlen(events), sizeof(events) - strlen(events),
                  "%s ", event_names[script[i]]);
     }
-    if (fault != NULL) {
+    if (fault != nullptr) {
         ck_abort_msg("%s, start %d, %sthen %s: %s (%s), but %s",
                      calls[call].name, start, events, ends_down ? "down" : "up",
                      pawl_status_text(st), pawl_error(p), fault);
@@ -390,7 +390,7 @@ TEST(J2_status_of_a_call_is_correct_after_any_sequence_of_attempts,
 {
     const struct pawl_options o = {.user = "u", .call_timeout_ms = TIMEOUT_MS};
 
-    p = pawl_open(&o, NULL);
+    p = pawl_open(&o, nullptr);
     for (int i = 0; i < 2 * N_STARTS; i++) {
         ends_down = i >= N_STARTS;
         do {
@@ -403,5 +403,5 @@ TEST(J2_status_of_a_call_is_correct_after_any_sequence_of_attempts,
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

@@ -98,7 +98,7 @@ static const struct {
      NO, PAWL_DENIED, NO, ""},
     {GRPC_UNIMPLEMENTED, "unknown service pawl.v1.Lock", YES, PAWL_UNSUPPORTED,
      NO, PAWL_UNSUPPORTED, NO, ""},
-    {GRPC_FAILED_PRECONDITION, NULL, YES, PAWL_REJECTED, NO, PAWL_REJECTED, NO,
+    {GRPC_FAILED_PRECONDITION, nullptr, YES, PAWL_REJECTED, NO, PAWL_REJECTED, NO,
      "no text at all"},
 };
 
@@ -342,5 +342,5 @@ TEST(open_breakers_leave_an_endpoint_to_try)
 
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(nullptr, nullptr);
 }

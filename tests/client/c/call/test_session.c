@@ -22,7 +22,7 @@ static void setup(void)
     snprintf(list, sizeof(list), "%s,%s", one.address, two.address);
     p = pawl_open(
         &(struct pawl_options){.endpoints = list, .endpoints_in_order = true},
-        NULL);
+        nullptr);
 }
 
 static void teardown(void)
@@ -34,7 +34,7 @@ static void teardown(void)
 
 static enum pawl_status put(void)
 {
-    return pawl_put(p, pawl_text("k"), pawl_text("v"), NULL, NULL);
+    return pawl_put(p, pawl_text("k"), pawl_text("v"), nullptr, nullptr);
 }
 
 static void fail_with(struct fake *f, enum fake_method m,
@@ -52,7 +52,7 @@ static void ck_assert_sequences(struct fake *f, const char *expected)
 
 TEST(J1_write_is_retried_with_its_sequence)
 {
-    fake_respond_with(&one, FAKE_PUT, FAKE_DROP, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_PUT, FAKE_DROP, GRPC_OK, nullptr);
     ck_assert_int_eq(put(), PAWL_OK);
     ck_assert_int_eq(put(), PAWL_OK);
     ck_assert_sequences(&one, "s1/64 ");
@@ -62,11 +62,11 @@ TEST(J1_write_is_retried_with_its_sequence)
 
 TEST(only_a_handle_that_writes_has_a_lease_until_it_is_closed)
 {
-    ck_assert_int_eq(pawl_get(p, pawl_text("k"), NULL, NULL), PAWL_OK);
+    ck_assert_int_eq(pawl_get(p, pawl_text("k"), nullptr, nullptr), PAWL_OK);
     ck_assert_uint_eq(fake_calls(&one, FAKE_OPEN), 0);
     ck_assert_int_eq(put(), PAWL_OK);
     pawl_close(p);
-    p = NULL;
+    p = nullptr;
     ck_assert_uint_eq(fake_calls(&one, FAKE_REVOKE), 1);
 }
 
@@ -86,7 +86,7 @@ static const struct {
 TEST(J2_only_a_recorded_error_settles_the_outcome_of_an_earlier_attempt,
      .runs = ARRAY_LENGTH(retries))
 {
-    fake_respond_with(&one, FAKE_PUT, FAKE_DROP, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_PUT, FAKE_DROP, GRPC_OK, nullptr);
     fail_with(&two, FAKE_PUT, retries[_i].how, retries[_i].status);
     ck_assert_int_eq(put(), retries[_i].result);
     ck_assert_ptr_nonnull(
@@ -130,8 +130,8 @@ TEST(J1_write_is_not_retried_at_an_endpoint_without_sessions)
     snprintf(list, sizeof(list), "%s,%s", one.address, two.address);
     p = pawl_open(
         &(struct pawl_options){.endpoints = list, .endpoints_in_order = true},
-        NULL);
-    fake_respond_with(&one, FAKE_PUT, FAKE_DROP, GRPC_OK, NULL);
+        nullptr);
+    fake_respond_with(&one, FAKE_PUT, FAKE_DROP, GRPC_OK, nullptr);
     ck_assert_int_eq(put(), PAWL_MAYBE_APPLIED);
     ck_assert_uint_eq(fake_calls(&two, FAKE_PUT), 0);
     ck_assert_int_eq(put(), PAWL_OK);
@@ -146,7 +146,7 @@ TEST(handle_gives_up_sessions_if_a_proxy_drops_their_metadata)
     fail_with(&one, FAKE_PUT, FAKE_FAIL, ST_INVALID_FENCE);
     ck_assert_int_eq(pawl_put(p, pawl_text("k"), pawl_text("v"),
                               &(struct pawl_put_options){.fence = &wrong},
-                              NULL),
+                              nullptr),
                      PAWL_INVALID);
     fail_with(&one, FAKE_PUT, FAKE_FAIL, ST_INVALID_FENCE);
     ck_assert_int_eq(put(), PAWL_OK);
@@ -171,7 +171,7 @@ TEST(session_outlasts_the_deadline_of_each_write)
 TEST(J1_write_without_a_session_is_not_retried)
 {
     fail_with(&one, FAKE_OPEN, FAKE_FAIL, ST_NO_SPACE);
-    fake_respond_with(&one, FAKE_PUT, FAKE_DROP, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_PUT, FAKE_DROP, GRPC_OK, nullptr);
     ck_assert_int_eq(put(), PAWL_MAYBE_APPLIED);
     ck_assert_uint_eq(fake_calls(&two, FAKE_PUT), 0);
 }
@@ -180,7 +180,7 @@ TEST(release_goes_on_without_its_ended_session)
 {
     ck_assert_int_eq(put(), PAWL_OK);
     fail_with(&one, FAKE_RELEASE, FAKE_FAIL, ST_SESSION_ENDED);
-    ck_assert_int_eq(pawl_lock_release(p, pawl_text("l/7"), 2, NULL), PAWL_OK);
+    ck_assert_int_eq(pawl_lock_release(p, pawl_text("l/7"), 2, nullptr), PAWL_OK);
     ck_assert_sequences(&one, "s1/64 s1/128 ");
     ck_assert_uint_eq(fake_calls(&one, FAKE_RELEASE), 2);
 }
