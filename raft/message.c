@@ -93,7 +93,8 @@ static bool decode_entries(struct reader *in, struct raft_message *m)
         n > in->left / ENTRY_HEAD_BYTES) {
         return false;
     }
-    m->entries = entries = n > 0 ? raft_mem_alloc(n, sizeof(*entries)) : nullptr;
+    m->entries = entries =
+        n > 0 ? raft_mem_alloc(n, sizeof(*entries)) : nullptr;
     m->n_entries = n;
     for (size_t i = 0; i < n; i++) {
         if (!decode_entry(in, m->log_index + 1 + i, &entries[i])) {

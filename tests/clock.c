@@ -55,7 +55,7 @@ static struct {
     /* The CPU time of the test so far, and at the last advance. */
     _Atomic int64_t work_ms, advanced_work_ms;
     pid_t program, keeper;
-} * shared;
+} *shared;
 
 /* The limit for the waits of this process, in CPU time. */
 static int64_t spin_ms_max = SPIN_MS_MAX;
@@ -119,7 +119,8 @@ static bool visit(pid_t pid, int signal, struct usage *sum)
         }
         (void)tgkill(pid, thread, signal); /* it may have ended */
         at = strstr(read_proc(thread, "status", text), "ctxt_switches:");
-        sum->switches += at != nullptr ? strtol(strchr(at, '\t'), nullptr, 10) : 0;
+        sum->switches +=
+            at != nullptr ? strtol(strchr(at, '\t'), nullptr, 10) : 0;
         sleeps &= strstr(text, "(sleeping)") || strstr(text, "(zombie)");
         at = read_proc(thread, "children", text);
         while ((child = (pid_t)strtol(at, &at, 10)) > 0) {
@@ -198,17 +199,19 @@ static void on_wake(int signal)
 __attribute__((constructor)) static void start_clock(void)
 {
     const char *old = getenv("TEST_CLOCK_FD");
-    int fd = old != nullptr ? (int)strtol(old, nullptr, 10) : memfd_create("time", 0);
+    int fd = old != nullptr ? (int)strtol(old, nullptr, 10)
+                            : memfd_create("time", 0);
     struct sigaction wake = {.sa_handler = on_wake, .sa_flags = SA_RESTART};
     char text[16];
 
     ASSERT(access("/proc/thread-self/children", R_OK) == 0);
     ASSERT(ftruncate(fd, sizeof(*shared)) == 0);
-    shared =
-        mmap(nullptr, sizeof(*shared), PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+    shared = mmap(nullptr, sizeof(*shared), PROT_READ | PROT_WRITE, MAP_SHARED,
+                  fd, 0);
     sigaddset(&wake.sa_mask, WAKE_SIGNAL);
     sigaction(WAKE_SIGNAL, &wake, nullptr);
-    sigprocmask(SIG_BLOCK, &wake.sa_mask, nullptr); /* only poll() unblocks it */
+    sigprocmask(SIG_BLOCK, &wake.sa_mask,
+                nullptr); /* only poll() unblocks it */
     if (old == nullptr) {
         snprintf(text, sizeof(text), "%d", fd);
         setenv("TEST_CLOCK_FD", text, 1);
@@ -264,7 +267,7 @@ static bool is_due(int64_t ms)
 int test_clock_gettime(clockid_t id, struct timespec *out)
 {
     if (shared == nullptr || (id != CLOCK_MONOTONIC && id != CLOCK_BOOTTIME &&
-                           id != CLOCK_MONOTONIC_COARSE)) {
+                              id != CLOCK_MONOTONIC_COARSE)) {
         return (int)syscall(SYS_clock_gettime, id, out);
     }
     int64_t ms = shared->now_ms;

@@ -90,7 +90,8 @@ static TCase *case_of(const TTest *test, struct test_options o,
     tcase_add_checked_fixture(tc, give_up_after_hang, suite_cleanup);
     if (!o.no_fixture) {
         tcase_add_checked_fixture(tc, o.setup != nullptr ? o.setup : setup,
-                                  o.teardown != nullptr ? o.teardown : teardown);
+                                  o.teardown != nullptr ? o.teardown
+                                                        : teardown);
     }
     tcase_add_unchecked_fixture(tc, o.before_runs, o.after_runs);
     tcase_set_tags(tc, o.tags);
@@ -125,7 +126,8 @@ static void create_root(void)
 {
     const char *base = getenv("TMPDIR");
 
-    if (base == nullptr) { /* In memory, a test does not wait for a busy disk. */
+    if (base ==
+        nullptr) { /* In memory, a test does not wait for a busy disk. */
         base = access("/dev/shm", W_OK) == 0 ? "/dev/shm" : "/tmp";
     }
     snprintf(root, sizeof(root), "%s/pawl-test-XXXXXX", base);

@@ -111,7 +111,7 @@ extern uint64_t wait_timeout_ms;
                 break;                                                         \
             }                                                                  \
             if (turns_ % 100 == 0) {                                           \
-                (void)poll(nullptr, 0, 1);                                        \
+                (void)poll(nullptr, 0, 1);                                     \
             }                                                                  \
             turn;                                                              \
             if (clock_ms() >= end_) {                                          \

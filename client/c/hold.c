@@ -180,7 +180,8 @@ static bool take_reports(void *context, const ProtobufCMessage *message)
         /*
          * Each waiter now checks whether its key is missing from the listing.
          */
-        for (struct pawl_keepalive *k = g->leases; k != nullptr; k = k->hh.next) {
+        for (struct pawl_keepalive *k = g->leases; k != nullptr;
+             k = k->hh.next) {
             job_wake(k->job.owner);
         }
     }
@@ -675,7 +676,7 @@ static const char *check_options(const struct pawl_lock_options *o,
                "candidate's value";
     }
     return o->cancel_fd != nullptr ? "cancel_fd cannot be used with a waiter"
-                                : nullptr;
+                                   : nullptr;
 }
 
 /* Starts a waiter. value is NULL unless it campaigns in an election. */
@@ -703,8 +704,8 @@ static enum pawl_status start(struct pawl *p, struct pawl_bytes name,
     *waiter = w;
     pawl__v1__acquire_request__init(&w->acquire);
     w->acquire.name = bytes_to(result_bytes(w, bytes_to(name)));
-    w->acquire.value =
-        bytes_to(result_bytes(w, bytes_to(value != nullptr ? *value : o.owner)));
+    w->acquire.value = bytes_to(
+        result_bytes(w, bytes_to(value != nullptr ? *value : o.owner)));
     w->acquire.campaign = value != nullptr;
     w->acquire.shared = o.shared;
     w->acquire.permits = o.permits;
@@ -780,8 +781,8 @@ enum pawl_status pawl_waiter_finish(struct pawl *p, struct pawl_waiter *w,
 static void wait_or_cancel(struct pawl_waiter *w, int cancel_fd)
 {
     enum { CANCEL, WAITER };
-    struct pollfd fds[] = {
-        [CANCEL] = {cancel_fd, POLLIN, 0}, [WAITER] = {-1, POLLIN, 0}};
+    struct pollfd fds[] = {[CANCEL] = {cancel_fd, POLLIN, 0},
+                           [WAITER] = {-1, POLLIN, 0}};
 
     while (!pawl_waiter_wait(w, 0) && fds[CANCEL].revents == 0) {
         fds[WAITER].fd = pawl_waiter_fd(w);

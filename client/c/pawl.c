@@ -54,8 +54,8 @@ const char *pawl_status_text(enum pawl_status status)
 
 /* A new option takes its space from the field reserved: see libpawl.map. */
 #define KEEPS_SIZE(name, bytes)                                                \
-    static_assert(sizeof(void *) != 8 || sizeof(struct name) == (bytes),      \
-                   "the size of " #name " has changed")
+    static_assert(sizeof(void *) != 8 || sizeof(struct name) == (bytes),       \
+                  "the size of " #name " has changed")
 KEEPS_SIZE(pawl_options, 344);
 KEEPS_SIZE(pawl_get_options, 160);
 KEEPS_SIZE(pawl_put_options, 88);
@@ -245,7 +245,7 @@ static bool find_endpoints(const struct pawl_options *o, struct endpoints *out,
 {
     if (!text_is_set(o->discovery_srv)) {
         return endpoints_parse(o->endpoints != nullptr ? o->endpoints
-                                                    : ENDPOINTS_DEFAULT,
+                                                       : ENDPOINTS_DEFAULT,
                                wants_tls(o), out, error);
     }
     if (o->endpoints != nullptr) {
@@ -290,7 +290,8 @@ struct pawl *pawl_open(const struct pawl_options *options, char *error)
     p->shared->listeners = listeners_new();
     if (o.user != nullptr) {
         p->shared->user = mem_strdup(o.user);
-        p->shared->password = mem_strdup(o.password != nullptr ? o.password : "");
+        p->shared->password =
+            mem_strdup(o.password != nullptr ? o.password : "");
     }
     if (!load_tls(p, &o, error)) {
         pawl_close(p);

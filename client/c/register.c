@@ -146,7 +146,8 @@ static void on_put_failed(struct pawl_registration *r,
         reply->cause == CAUSE_NO_LEASE || reply->cause == CAUSE_SESSION;
     bool is_result_lost = reply->status == PAWL_RESULT_LOST ||
                           reply->status == PAWL_COMPARISON_FAILED;
-    bool is_malformed = reply->result != nullptr; /* a response without the read */
+    bool is_malformed =
+        reply->result != nullptr; /* a response without the read */
 
     if (has_lease_ended) {
         keepalive_end(r->lease, PAWL_LOST, nullptr);

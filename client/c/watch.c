@@ -162,7 +162,7 @@ static void end_as_denied(struct pawl_watch *w, const char *reason)
     end(w, PAWL_DENIED,
         arena_printf(&arena, "%s: %s is not allowed to watch \"%s\"", reason,
                      user != nullptr ? arena_printf(&arena, "user \"%s\"", user)
-                                  : "the client certificate's user",
+                                     : "the client certificate's user",
                      arena_printable(&arena, slice_from(w->range.key))));
     arena_release(&arena);
 }

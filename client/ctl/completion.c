@@ -74,7 +74,7 @@ static void offer_name(FILE *out, const struct line *l,
         } else if (*v == subcommand) {
             fprintf(out, "%s\t%s", subcommand->name,
                     subcommand->subname != nullptr ? subcommand->subname
-                                                : subcommand->summary);
+                                                   : subcommand->summary);
             is_offered = true;
         } else {
             return;
@@ -100,7 +100,8 @@ static void offer_subcommands(FILE *out, const struct line *l, const char *word)
 
 static const struct ctl_flag *flag_at(const struct line *l, size_t i)
 {
-    return ctl_flag_at(l->subcommand != nullptr ? l->subcommand->flags : nullptr, i);
+    return ctl_flag_at(
+        l->subcommand != nullptr ? l->subcommand->flags : nullptr, i);
 }
 
 /* Looks up a word such as "-w", "--write-out" or "--write-out=json". Returns
@@ -191,13 +192,14 @@ static bool offer_keys(struct ctl *ctl, const char *word)
         for (size_t i = 0; i < r->n_kvs; i++) {
             const char *key = r->kvs[i].key.data;
             const char *slash = strchr(key + strlen(word), '/');
-            size_t size =
-                slash != nullptr ? (size_t)(slash + 1 - key) : r->kvs[i].key.size;
+            size_t size = slash != nullptr ? (size_t)(slash + 1 - key)
+                                           : r->kvs[i].key.size;
 
             if (strcmp(key, from) >= 0) {
                 offer_text(ctl->out, pawl_bytes_of(key, size), word);
-                from = ctl_keep(ctl, mem_printf("%.*s%s", (int)size, key,
-                                                slash != nullptr ? "\xff" : "\1"));
+                from =
+                    ctl_keep(ctl, mem_printf("%.*s%s", (int)size, key,
+                                             slash != nullptr ? "\xff" : "\1"));
             }
         }
         if (!r->more) {
@@ -248,8 +250,8 @@ static bool connect_as_command(struct ctl *ctl, int argc, char **argv)
 
     ctl->options.command_timeout_ms = REQUEST_TIMEOUT_MS;
     return ctl_parse(ctl, true, argc, argv) == CTL_OK &&
-           (o->user == nullptr || o->user[0] == '\0' || o->password != nullptr ||
-            strchr(o->user, ':') != nullptr) &&
+           (o->user == nullptr || o->user[0] == '\0' ||
+            o->password != nullptr || strchr(o->user, ':') != nullptr) &&
            ctl_open(ctl) == CTL_OK;
 }
 

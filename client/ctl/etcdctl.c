@@ -77,7 +77,8 @@ bool ctl_etcdutl_has(const struct ctl_subcommand *sub)
 
 bool ctl_etcdctl_hoist_word(char **words)
 {
-    for (size_t i = 0; words[i] != nullptr && strcmp(words[i], "--") != 0; i++) {
+    for (size_t i = 0; words[i] != nullptr && strcmp(words[i], "--") != 0;
+         i++) {
         char *word = words[i];
 
         if (word[0] != '-') {
@@ -103,7 +104,8 @@ int ctl_etcdctl_read_variables(struct ctl *ctl)
         } else if (variables[i].flag == nullptr) {
             return ctl_usage(ctl, nullptr, "%s is not supported", name);
         } else if (!ctl_set_flag(&ctl->options, variables[i].flag, value)) {
-            return ctl_usage(ctl, nullptr, "%s: invalid value '%s'", name, value);
+            return ctl_usage(ctl, nullptr, "%s: invalid value '%s'", name,
+                             value);
         }
     }
     return CTL_OK;
@@ -142,7 +144,8 @@ int ctl_etcdctl_exit(const struct ctl *ctl, int code)
     if (code == CTL_OK || ctl->has_run_command) {
         return code;
     }
-    if (ctl->command == nullptr) { /* an unknown subcommand, or an invalid flag */
+    if (ctl->command ==
+        nullptr) { /* an unknown subcommand, or an invalid flag */
         return ERROR;
     }
     switch (code) {

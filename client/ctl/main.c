@@ -235,8 +235,9 @@ static int unknown_subcommand(struct ctl *ctl, struct ctl_words w)
     n = list_words(nullptr, words);
     nearest = ctl_nearest(w.name, words, n);
     if (nearest != nullptr) {
-        return ctl_usage(ctl, nullptr, "unknown command '%s'; did you mean '%s'?",
-                         w.name, nearest);
+        return ctl_usage(ctl, nullptr,
+                         "unknown command '%s'; did you mean '%s'?", w.name,
+                         nearest);
     }
     return ctl_usage(ctl, nullptr, "unknown command '%s'", w.name);
 }
@@ -368,7 +369,8 @@ static int run_subcommand(struct ctl *ctl, const struct ctl_subcommand *sub,
               ctl->err);
     }
     if (ctl_options_conflict(&ctl->options) != nullptr) {
-        return ctl_usage(ctl, nullptr, "%s", ctl_options_conflict(&ctl->options));
+        return ctl_usage(ctl, nullptr, "%s",
+                         ctl_options_conflict(&ctl->options));
     }
     code = ctl_count_arguments(ctl);
     if (code == CTL_OK && sub->prepare != nullptr) {
@@ -427,7 +429,8 @@ static int read_timeout_variables(struct ctl *ctl)
 
         if (value != nullptr && value[0] != '\0' &&
             !ctl_set_flag(&ctl->options, variables[i].flag, value)) {
-            return ctl_usage(ctl, nullptr, "%s: invalid value '%s'", name, value);
+            return ctl_usage(ctl, nullptr, "%s: invalid value '%s'", name,
+                             value);
         }
     }
     return CTL_OK;

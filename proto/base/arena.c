@@ -220,7 +220,8 @@ void arena_reset(struct arena *a)
 
     while ((b = a->blocks) != nullptr) {
         a->blocks = b->older;
-        if (!HAS_ADDRESS_SANITIZER && kept == nullptr && b->size == BLOCK_BYTES) {
+        if (!HAS_ADDRESS_SANITIZER && kept == nullptr &&
+            b->size == BLOCK_BYTES) {
             kept = b;
         } else if (is_better_spare(a, b)) {
             free_block(a, a->spare);

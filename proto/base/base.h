@@ -28,7 +28,7 @@
 #define ARRAY_LENGTH(a) (sizeof(a) / sizeof((a)[0]))
 /* Returns the struct of the given type whose member pointer points to. */
 #define CONTAINER_OF(pointer, type, member)                                    \
-    ((type *)(void *)((char *)(pointer)-offsetof(type, member)))
+    ((type *)(void *)((char *)(pointer) - offsetof(type, member)))
 
 /*
  * These never return NULL: running out of memory aborts the process. Free with

@@ -5,7 +5,6 @@
 #ifndef PAWL_DURATION_H
 #define PAWL_DURATION_H
 
-
 #define SECOND_MS 1e3
 #define HOUR_MS 3.6e6
 

@@ -53,7 +53,7 @@ static int resolve_path(const char *path, struct addrinfo **result)
     struct {
         struct addrinfo ai;
         struct sockaddr_un address;
-    } * block;
+    } *block;
 
     if (path[0] == '\0' || strlen(path) >= sizeof(block->address.sun_path)) {
         return EINVAL;

@@ -87,8 +87,9 @@ static bool open_stream(struct outfile *f, const char *path)
 static int open_directory_of(const char *path, int flags, mode_t mode)
 {
     const char *slash = strrchr(path, '/');
-    char *name = slash != nullptr ? mem_printf("%.*s/", (int)(slash - path), path)
-                               : mem_strdup(".");
+    char *name = slash != nullptr
+                     ? mem_printf("%.*s/", (int)(slash - path), path)
+                     : mem_strdup(".");
     int fd = open(name, flags | O_CLOEXEC, mode);
 
     free(name);
@@ -147,8 +148,8 @@ bool outfile_open_public(struct outfile *f, const char *path)
         return errno == ENOENT && open_temporary(f, path, 0644);
     }
     target = realpath(path, nullptr);
-    ok = target != nullptr && is_replaceable(target) && stat(target, &old) == 0 &&
-         open_temporary(f, target, 0644);
+    ok = target != nullptr && is_replaceable(target) &&
+         stat(target, &old) == 0 && open_temporary(f, target, 0644);
     free(target);
     /* The old permissions make sense only with the old owner and group. */
     if (ok && fchown(f->fd, old.st_uid, old.st_gid) == 0) {

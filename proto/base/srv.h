@@ -9,7 +9,6 @@
 #ifndef PAWL_SRV_H
 #define PAWL_SRV_H
 
-
 struct srv_query {
     const char *service; /* "etcd-server" or "etcd-client" */
     const char *suffix;  /* NULL or "": none */

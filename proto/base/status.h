@@ -12,7 +12,6 @@
 #ifndef PAWL_STATUS_H
 #define PAWL_STATUS_H
 
-
 /* gRPC's status codes, from its protocol description. */
 enum grpc_code {
     GRPC_OK = 0,

@@ -479,7 +479,8 @@ static size_t gather(struct h2 *c, uint8_t *out)
     if (h->stream != nullptr && h->stream->headers_state != H2_HEADERS_NONE) {
         return waits_for_body(h) ? 0 : put_body(c, out);
     }
-    if (h->stream == nullptr && h->head.size > 0) { /* the response of reject() */
+    if (h->stream == nullptr &&
+        h->head.size > 0) { /* the response of reject() */
         n = h->head.size;
         memcpy(out, h->head.data, n);
         h->head.size = 0;

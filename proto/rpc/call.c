@@ -168,8 +168,9 @@ const char *rpc_call_tls_name(const struct rpc_call *c)
 {
     const struct tls_session *tls = rpc_call_tls(c);
 
-    return tls != nullptr && !rpc_call_ignores_certificate(c) ? tls_peer_name(tls)
-                                                           : nullptr;
+    return tls != nullptr && !rpc_call_ignores_certificate(c)
+               ? tls_peer_name(tls)
+               : nullptr;
 }
 
 bool rpc_call_peer_key(const struct rpc_call *c, uint8_t hash[32])
@@ -195,7 +196,8 @@ bool rpc_call_is_alive(struct rpc_call *c)
     uint64_t before_ms = c->checked_ms;
 
     c->checked_ms = clock_ms();
-    return c->stream.h2 != nullptr && h2_is_active_since(c->stream.h2, before_ms);
+    return c->stream.h2 != nullptr &&
+           h2_is_active_since(c->stream.h2, before_ms);
 }
 
 bool rpc_call_metadata(const struct rpc_call *c, const char *name,

@@ -343,8 +343,8 @@ static void report_closed(struct rpc_call *c, uint32_t error)
     if (c->client.channel->freeing) {
         end_call(c, GRPC_CANCELLED, "the channel was closed", maybe);
     } else if (error == H2_LOST) {
-        bool explains =
-            c->client.channel->config.explains_loss && c->stream.loss != nullptr;
+        bool explains = c->client.channel->config.explains_loss &&
+                        c->stream.loss != nullptr;
 
         snprintf(text, sizeof(text), "the connection was lost%s%s",
                  explains ? ": " : "", explains ? c->stream.loss : "");
@@ -394,8 +394,9 @@ static bool send_request(struct rpc_call *c, struct h2 *h2)
     headers[n++] = header(":method", "POST");
     headers[n++] = header(":scheme", h2_tls(h2) != nullptr ? "https" : "http");
     headers[n++] = header(":path", c->client.path);
-    headers[n++] = header(
-        ":authority", url_socket_path(address) == nullptr ? address : "localhost");
+    headers[n++] =
+        header(":authority",
+               url_socket_path(address) == nullptr ? address : "localhost");
     headers[n++] = header("te", "trailers");
     headers[n++] = header("content-type", "application/grpc");
     if (c->deadline_ms != 0) {
@@ -718,7 +719,8 @@ static void pump(struct rpc_channel *ch)
 {
     struct rpc_call *c;
 
-    while (ch->up && !ch->freeing && (c = TAILQ_FIRST(&ch->waiting)) != nullptr &&
+    while (ch->up && !ch->freeing &&
+           (c = TAILQ_FIRST(&ch->waiting)) != nullptr &&
            h2_can_open_stream(ch->current->h2)) {
         if (send_request(c, ch->current->h2)) {
             TAILQ_REMOVE(&ch->waiting, c, link);

@@ -339,7 +339,8 @@ struct client_link *clients_choose_to_evict(const struct clients *cs,
      * new_address will have.
      */
     c = largest(cs, n + 1, false);
-    if (c == nullptr && new_client != nullptr && !TAILQ_EMPTY(&new_client->idle)) {
+    if (c == nullptr && new_client != nullptr &&
+        !TAILQ_EMPTY(&new_client->idle)) {
         *own = true;
         return TAILQ_FIRST(&new_client->idle);
     }
@@ -352,7 +353,7 @@ struct client_link *clients_choose_to_evict(const struct clients *cs,
 size_t clients_owner_bytes(const struct client_link *l)
 {
     return l->user != nullptr ? l->user->user->memory->used
-                           : l->client->memory->used;
+                              : l->client->memory->used;
 }
 
 /* ---- names --------------------------------------------------------------- */
@@ -388,7 +389,8 @@ size_t clients_largest_memory(const struct clients *cs, char *name)
 {
     size_t most = 0;
 
-    for (const struct client *c = cs->by_address; c != nullptr; c = c->hh.next) {
+    for (const struct client *c = cs->by_address; c != nullptr;
+         c = c->hh.next) {
         if (c->memory->used > most) {
             most = c->memory->used;
             snprintf(name, CLIENT_NAME_BYTES, "%s", c->name);

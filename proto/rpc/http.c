@@ -46,7 +46,8 @@ static void send_headers(struct rpc_call *c, int status,
                          const struct rpc_http_header *headers, size_t n)
 {
     struct h2_header all[HEADERS_MAX];
-    const char *outcome = status >= 400 ? call_outcome_text(c->outcome) : nullptr;
+    const char *outcome =
+        status >= 400 ? call_outcome_text(c->outcome) : nullptr;
 
     ASSERT(n + (c->reply_name != nullptr) + (outcome != nullptr) < HEADERS_MAX);
     ASSERT(status >= 100 && status <= 999);
@@ -122,7 +123,8 @@ bool rpc_http_peek(const struct rpc_call *c, struct slice *head,
     grpc_get_prefix(s->out.data + s->out_start, &flag, &head->size);
     head->data = s->out.data + s->out_start + GRPC_PREFIX_BYTES;
     *tail = (struct slice){};
-    if (s->parts != nullptr && s->parts->before < GRPC_PREFIX_BYTES + head->size) {
+    if (s->parts != nullptr &&
+        s->parts->before < GRPC_PREFIX_BYTES + head->size) {
         *tail = s->parts->bytes;
         head->size -= tail->size;
     }

@@ -17,7 +17,8 @@ struct method_entry *server_find_method(const struct rpc_server *s,
 
 bool server_knows_service(const struct rpc_server *s, struct slice prefix)
 {
-    for (const struct method_entry *e = s->methods; e != nullptr; e = e->hh.next) {
+    for (const struct method_entry *e = s->methods; e != nullptr;
+         e = e->hh.next) {
         const char *path = e->method->path;
 
         if (strlen(path) > prefix.size &&
@@ -48,7 +49,8 @@ void rpc_server_each_method(const struct rpc_server *s,
                                          const struct rpc_method_stats *stats),
                             void *context)
 {
-    for (const struct method_entry *e = s->methods; e != nullptr; e = e->hh.next) {
+    for (const struct method_entry *e = s->methods; e != nullptr;
+         e = e->hh.next) {
         each(context, e->method, &e->stats);
     }
 }

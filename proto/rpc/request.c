@@ -39,7 +39,8 @@ bool rpc_call_may_decode(struct rpc_call *c, size_t size)
     const struct rpc_server *s = c->connection->server;
 
     if (size > SMALL_MESSAGE_BYTES && c->connection->is_unauthenticated &&
-        s->interceptor != nullptr && s->interceptor->check_credentials != nullptr) {
+        s->interceptor != nullptr &&
+        s->interceptor->check_credentials != nullptr) {
         s->interceptor->check_credentials(s->interceptor_context, c);
     }
     return !call_has_ended(c);
@@ -482,7 +483,8 @@ static void deliver(struct rpc_call *c, const uint8_t *data, size_t size)
     }
     c->n_sweeps = 0;
     message = decode(c, scratch, data, size);
-    if (message != nullptr && may_pass(c, message) && m->on_message != nullptr) {
+    if (message != nullptr && may_pass(c, message) &&
+        m->on_message != nullptr) {
         m->on_message(c, message);
     }
     arena_reset(scratch);

@@ -45,7 +45,8 @@ const char *server_call_detail(const struct rpc_call *c, enum grpc_code code)
 {
     const struct rpc_server *s = c->connection->server;
 
-    return c->detail == nullptr && code == GRPC_UNAVAILABLE && s->detail != nullptr
+    return c->detail == nullptr && code == GRPC_UNAVAILABLE &&
+                   s->detail != nullptr
                ? s->detail(s->detail_context)
                : c->detail;
 }
@@ -321,7 +322,8 @@ void rpc_call_set_status(struct rpc_call *c, enum status st)
 void rpc_call_fail_with(struct rpc_call *c, enum status st, const char *text)
 {
     rpc_call_set_status(c, st);
-    rpc_call_finish(c, status_code(st), text != nullptr ? text : status_text(st));
+    rpc_call_finish(c, status_code(st),
+                    text != nullptr ? text : status_text(st));
 }
 
 void rpc_call_set_detail(struct rpc_call *c, const char *detail)

@@ -91,8 +91,8 @@ char *cert_pem_of_key(const EVP_PKEY *key)
 {
     BIO *bio = bio_new();
 
-    if (PEM_write_bio_PKCS8PrivateKey(bio, key, nullptr, nullptr, 0, nullptr, nullptr) !=
-        1) {
+    if (PEM_write_bio_PKCS8PrivateKey(bio, key, nullptr, nullptr, 0, nullptr,
+                                      nullptr) != 1) {
         BIO_free(bio);
         return nullptr;
     }
@@ -173,8 +173,8 @@ static bool issuer_is_valid_ca(const struct issuer *i, char **error)
         *error = mem_strdup("the issuer's certificate is not a CA certificate");
         return false;
     }
-    if (ASN1_TIME_cmp_time_t(X509_get0_notAfter(i->certificate), time(nullptr)) <=
-        0) {
+    if (ASN1_TIME_cmp_time_t(X509_get0_notAfter(i->certificate),
+                             time(nullptr)) <= 0) {
         *error = mem_strdup("the CA certificate has expired");
         return false;
     }
@@ -392,7 +392,8 @@ static bool is_signed_by_one(X509 *x, const char *cas)
     bool found = false;
     X509 *ca;
 
-    while (!found && (ca = PEM_read_bio_X509(bio, nullptr, nullptr, nullptr)) != nullptr) {
+    while (!found && (ca = PEM_read_bio_X509(bio, nullptr, nullptr, nullptr)) !=
+                         nullptr) {
         found = X509_verify(x, X509_get0_pubkey(ca)) == 1;
         X509_free(ca);
     }
@@ -420,8 +421,8 @@ static bool add_host(X509 *x, const char *host)
     GENERAL_NAMES *names =
         X509_get_ext_d2i(x, NID_subject_alt_name, nullptr, nullptr);
     GENERAL_NAME *name = a2i_GENERAL_NAME(
-        nullptr, nullptr, nullptr, url_is_ip_address(host) ? GEN_IPADD : GEN_DNS, host,
-        0);
+        nullptr, nullptr, nullptr,
+        url_is_ip_address(host) ? GEN_IPADD : GEN_DNS, host, 0);
     bool ok = name != nullptr, is_new = ok;
 
     names = names != nullptr ? names : GENERAL_NAMES_new();
@@ -496,7 +497,8 @@ static X509_CRL *find_list(const char *lists, const X509_NAME *issuer,
     bool is_whole;
 
     ERR_clear_error();
-    while ((list = PEM_read_bio_X509_CRL(bio, nullptr, nullptr, nullptr)) != nullptr) {
+    while ((list = PEM_read_bio_X509_CRL(bio, nullptr, nullptr, nullptr)) !=
+           nullptr) {
         n++;
         if (found == nullptr &&
             X509_NAME_cmp(X509_CRL_get_issuer(list), issuer) == 0) {
@@ -522,8 +524,9 @@ static X509_CRL *find_list(const char *lists, const X509_NAME *issuer,
 static bool add_serial(X509_CRL *list, const char *hex, ASN1_TIME *now)
 {
     BIGNUM *number = nullptr;
-    ASN1_INTEGER *serial =
-        BN_hex2bn(&number, hex) > 0 ? BN_to_ASN1_INTEGER(number, nullptr) : nullptr;
+    ASN1_INTEGER *serial = BN_hex2bn(&number, hex) > 0
+                               ? BN_to_ASN1_INTEGER(number, nullptr)
+                               : nullptr;
     X509_REVOKED *entry = nullptr;
     bool ok = serial != nullptr;
 
@@ -553,8 +556,8 @@ static bool sign_list(X509_CRL *list, const struct issuer *by, ASN1_TIME *now)
     bool ok;
 
     X509V3_set_ctx(&context, by->certificate, nullptr, nullptr, list, 0);
-    key_id = X509V3_EXT_conf_nid(nullptr, &context, NID_authority_key_identifier,
-                                 "keyid,issuer");
+    key_id = X509V3_EXT_conf_nid(nullptr, &context,
+                                 NID_authority_key_identifier, "keyid,issuer");
     ok =
         key_id != nullptr && number != nullptr &&
         ASN1_INTEGER_set(number, n_entries > 0 ? n_entries : 0) == 1 &&
@@ -613,8 +616,9 @@ bool cert_is_revoked(const char *certificate, const char *lists)
     char *error = nullptr;
     X509 *x = read_certificate(certificate, &error);
     BIO *others = bio_new();
-    X509_CRL *list =
-        x != nullptr ? find_list(lists, X509_get_issuer_name(x), others) : nullptr;
+    X509_CRL *list = x != nullptr
+                         ? find_list(lists, X509_get_issuer_name(x), others)
+                         : nullptr;
     X509_REVOKED *entry;
     bool found =
         list != nullptr &&

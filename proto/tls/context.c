@@ -89,8 +89,8 @@ static size_t use_certificate(SSL_CTX *ctx, BIO *pem,
         record_expiry(found, cert);
     }
     X509_free(cert);
-    while (ok &&
-           (cert = PEM_read_bio_X509(pem, nullptr, no_passphrase, nullptr)) != nullptr) {
+    while (ok && (cert = PEM_read_bio_X509(pem, nullptr, no_passphrase,
+                                           nullptr)) != nullptr) {
         record_expiry(found, cert);
         ok = SSL_CTX_add0_chain_cert(ctx, cert) == 1;
         n++;
@@ -100,7 +100,8 @@ static size_t use_certificate(SSL_CTX *ctx, BIO *pem,
 
 static size_t use_key(SSL_CTX *ctx, BIO *pem, struct tls_certificates *found)
 {
-    EVP_PKEY *key = PEM_read_bio_PrivateKey(pem, nullptr, no_passphrase, nullptr);
+    EVP_PKEY *key =
+        PEM_read_bio_PrivateKey(pem, nullptr, no_passphrase, nullptr);
     const X509 *cert = SSL_CTX_get0_certificate(ctx);
     /*
      * Check the key here, because OpenSSL compares it only with a certificate
@@ -134,7 +135,8 @@ static size_t use_authorities(SSL_CTX *ctx, BIO *pem,
     int64_t any_until = 0, issuer_until = 0, until;
     size_t n = 0;
 
-    while ((ca = PEM_read_bio_X509(pem, nullptr, no_passphrase, nullptr)) != nullptr) {
+    while ((ca = PEM_read_bio_X509(pem, nullptr, no_passphrase, nullptr)) !=
+           nullptr) {
         int64_t expires = record_expiry(found, ca);
 
         n += X509_STORE_add_cert(store, ca) == 1;
@@ -162,8 +164,8 @@ static size_t use_revocations(SSL_CTX *ctx, BIO *in,
     size_t n = 0;
 
     (void)found;
-    while ((list = PEM_read_bio_X509_CRL(in, nullptr, no_passphrase, nullptr)) !=
-           nullptr) {
+    while ((list = PEM_read_bio_X509_CRL(in, nullptr, no_passphrase,
+                                         nullptr)) != nullptr) {
         n += X509_STORE_add_crl(store, list) == 1;
         X509_CRL_free(list);
     }
@@ -317,8 +319,9 @@ static int choose_protocol(SSL *ssl, const unsigned char **out,
 static void set_groups(SSL_CTX *ctx)
 {
     static const char *const lists[] = {
-        "*X25519MLKEM768/*X25519:P-256/P-384:P-521",     /* since OpenSSL 3.5 */
-        "X25519:P-256:P-384:P-521", "P-256:P-384:P-521", /* in FIPS mode */
+        "*X25519MLKEM768/*X25519:P-256/P-384:P-521", /* since OpenSSL 3.5 */
+        "X25519:P-256:P-384:P-521",
+        "P-256:P-384:P-521", /* in FIPS mode */
     };
 
     ERR_set_mark();
@@ -466,7 +469,7 @@ static bool keep_forward_secret_suites(SSL_CTX *ctx)
 static bool use_suites(SSL_CTX *ctx, const char *suites, char **error)
 {
     if (suites == nullptr ? keep_forward_secret_suites(ctx)
-                       : SSL_CTX_set_cipher_list(ctx, suites) == 1) {
+                          : SSL_CTX_set_cipher_list(ctx, suites) == 1) {
         return true;
     }
     if (SSL_CTX_get_max_proto_version(ctx) != TLS1_2_VERSION) {
@@ -495,7 +498,8 @@ static void use_system_authorities(SSL_CTX *ctx)
     };
 
     (void)SSL_CTX_set_default_verify_paths(ctx);
-    if (getenv("SSL_CERT_FILE") != nullptr || getenv("SSL_CERT_DIR") != nullptr ||
+    if (getenv("SSL_CERT_FILE") != nullptr ||
+        getenv("SSL_CERT_DIR") != nullptr ||
         access(X509_get_default_cert_file(), F_OK) == 0) {
         return;
     }
@@ -533,12 +537,13 @@ static SSL_CTX *load(const struct tls *t, int cert, int key,
         !use_pem(ctx, files[key], t->key, use_key, &found[key], error) ||
         !use_pem(ctx, files[CA_FILE], t->ca, use_authorities, &found[CA_FILE],
                  error) ||
-        !use_pem(ctx, files[CRL_FILE], nullptr, use_revocations, &found[CRL_FILE],
-                 error)) {
+        !use_pem(ctx, files[CRL_FILE], nullptr, use_revocations,
+                 &found[CRL_FILE], error)) {
         SSL_CTX_free(ctx);
         return nullptr;
     }
-    if (t->check == TLS_CHECK_CA && files[CA_FILE] == nullptr && t->ca == nullptr) {
+    if (t->check == TLS_CHECK_CA && files[CA_FILE] == nullptr &&
+        t->ca == nullptr) {
         use_system_authorities(ctx);
     }
     return ctx;
@@ -626,8 +631,8 @@ static void add_revocations(struct tls *t, const struct file_state *state)
     char *error = nullptr;
 
     if (memcmp(state, loaded, sizeof(*state)) != 0 &&
-        use_pem(t->used.ctx, t->files[CRL_FILE], nullptr, use_revocations, nullptr,
-                &error)) {
+        use_pem(t->used.ctx, t->files[CRL_FILE], nullptr, use_revocations,
+                nullptr, &error)) {
         memcpy(loaded, state, sizeof(*state));
         t->has_more_revocations = true;
     }

@@ -75,8 +75,9 @@ static void end_counting(struct tls_session *s)
 static int64_t block_bytes(void *block)
 {
     /* glibc keeps the size in front of the block. */
-    return block != nullptr ? (int64_t)(malloc_usable_size(block) + sizeof(size_t))
-                         : 0;
+    return block != nullptr
+               ? (int64_t)(malloc_usable_size(block) + sizeof(size_t))
+               : 0;
 }
 
 static void *counted_realloc(void *block, size_t size, const char *file,
@@ -215,10 +216,11 @@ static struct tls_session *new_session(struct tls *t, bool is_client)
     begin_counting(s);
     s->ssl =
         SSL_new(is_client && t->used.client_ctx != nullptr ? t->used.client_ctx
-                                                        : t->used.ctx);
+                                                           : t->used.ctx);
     pthread_mutex_unlock(t->mutex);
     bio = BIO_new(t->bio);
-    if (s->ssl == nullptr || bio == nullptr || SSL_set_app_data(s->ssl, s) != 1) {
+    if (s->ssl == nullptr || bio == nullptr ||
+        SSL_set_app_data(s->ssl, s) != 1) {
         s->error = tls_setup_error();
         BIO_free(bio);
     } else {
@@ -370,7 +372,7 @@ static char *describe_error(struct tls_session *s)
         return describe_certificate(s, verified);
     }
     return text != nullptr ? mem_strdup(text)
-                        : mem_printf("TLS: %s", tls_last_error());
+                           : mem_printf("TLS: %s", tls_last_error());
 }
 
 /*
@@ -527,7 +529,7 @@ ssize_t tls_decrypt(struct tls_session *s, const void *received, size_t size,
 
     ASSERT(size < INT_MAX / 2);
     if (s->error != nullptr || (s->state == SESSION_NEW && size > 0 &&
-                             !check_first_byte(s, received))) {
+                                !check_first_byte(s, received))) {
         return -1;
     }
     if (s->state == SESSION_OPEN && s->out.size > UNREAD_BYTES_MAX) {
@@ -608,7 +610,8 @@ bool tls_check_again(struct tls_session *s)
     STACK_OF(X509) *chain = SSL_get0_verified_chain(s->ssl);
     int verified;
 
-    if (s->owner->check != TLS_CHECK_CA || chain == nullptr || s->error != nullptr) {
+    if (s->owner->check != TLS_CHECK_CA || chain == nullptr ||
+        s->error != nullptr) {
         return true;
     }
     verified = tls_check_chain(s->owner, chain);
@@ -656,8 +659,8 @@ bool tls_peer_key(const struct tls_session *s, uint8_t hash[32])
         return false;
     }
     size = i2d_X509_PUBKEY(X509_get_X509_PUBKEY(cert), &der);
-    ok = size > 0 &&
-         EVP_Digest(der, (size_t)size, hash, nullptr, EVP_sha256(), nullptr) == 1;
+    ok = size > 0 && EVP_Digest(der, (size_t)size, hash, nullptr, EVP_sha256(),
+                                nullptr) == 1;
     OPENSSL_free(der);
     return ok;
 }

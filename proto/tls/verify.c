@@ -283,8 +283,8 @@ int tls_check_chain(const struct tls *t, STACK_OF(X509) * chain)
 
     pthread_mutex_lock(t->mutex);
     ok = store != nullptr &&
-         X509_STORE_CTX_init(store, SSL_CTX_get_cert_store(t->used.ctx), nullptr,
-                             nullptr) == 1;
+         X509_STORE_CTX_init(store, SSL_CTX_get_cert_store(t->used.ctx),
+                             nullptr, nullptr) == 1;
     for (int i = 0; ok && i < sk_X509_num(chain); i++) {
         revoked |= is_in_list(store, sk_X509_value(chain, i));
         trusted |= is_trusted(store, sk_X509_value(chain, i));
@@ -383,7 +383,8 @@ static bool is_for_expected_host(const struct tls *t, const SSL *ssl,
 static bool matches_one(X509 *cert, const char *list,
                         bool (*matches)(X509 *cert, const char *name))
 {
-    char *copy = list != nullptr ? mem_strdup(list) : nullptr, *rest = copy, *name;
+    char *copy = list != nullptr ? mem_strdup(list) : nullptr, *rest = copy,
+         *name;
     bool found = list == nullptr;
 
     while (!found && (name = strsep(&rest, ",")) != nullptr) {

@@ -87,11 +87,12 @@ static enum raft_store_status configure_connection(struct raft_store *s)
 
     if (rc == SQLITE_OK) {
         /* Closing must not checkpoint, because a failed store is closed too. */
-        rc =
-            sqlite3_db_config(s->db, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, nullptr);
+        rc = sqlite3_db_config(s->db, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1,
+                               nullptr);
     }
     if (rc == SQLITE_OK) {
-        rc = sqlite3_db_config(s->db, SQLITE_DBCONFIG_TRUSTED_SCHEMA, 0, nullptr);
+        rc = sqlite3_db_config(s->db, SQLITE_DBCONFIG_TRUSTED_SCHEMA, 0,
+                               nullptr);
     }
     if (rc == SQLITE_OK) {
         rc = sqlite3_file_control(s->db, "main", SQLITE_FCNTL_PERSIST_WAL, &on);

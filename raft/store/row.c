@@ -129,11 +129,12 @@ static bool next_of_run(struct store_row *row, struct raft_entry *e,
     if (h.size > row->left - HEAD_SIZE) {
         return false;
     }
-    *e = (struct raft_entry){.index = row->index++,
-                             .term = h.term,
-                             .type = (enum raft_entry_type)h.type,
-                             .size = h.size,
-                             .data = h.size > 0 ? row->at + HEAD_SIZE : nullptr};
+    *e =
+        (struct raft_entry){.index = row->index++,
+                            .term = h.term,
+                            .type = (enum raft_entry_type)h.type,
+                            .size = h.size,
+                            .data = h.size > 0 ? row->at + HEAD_SIZE : nullptr};
     *checksum = h.checksum;
     row->at += HEAD_SIZE + h.size;
     row->left -= HEAD_SIZE + h.size;

@@ -16,7 +16,8 @@
  */
 static bool links(uint64_t before, const struct raft_entry *e, uint64_t after)
 {
-    return e != nullptr && e->type != 0 && raft_entry_checksum(before, e) == after;
+    return e != nullptr && e->type != 0 &&
+           raft_entry_checksum(before, e) == after;
 }
 
 static const struct raft_entry *find(const struct raft_entry *entries, size_t n,

@@ -452,8 +452,8 @@ static void start_login(struct rpc_call *c, char *password)
     p->who = (struct auth_subject){rq->name, auth_revision(a)};
     p->password = arena_copy(rpc_call_arena(c), password, strlen(password) + 1);
     if (u == nullptr || u->password[0] == '\0') {
-        p->deferred_error =
-            u != nullptr && u->no_password ? ST_NO_PASSWORD_USER : ST_AUTH_FAILED;
+        p->deferred_error = u != nullptr && u->no_password ? ST_NO_PASSWORD_USER
+                                                           : ST_AUTH_FAILED;
         /* Check against a dummy hash, so that the failure takes as long as a
          * wrong password. */
         p->expected = passwords_dummy_hash(l->passwords);

@@ -225,8 +225,8 @@ static void on_replace(struct rpc_call *c, const void *m)
 
 /* A change is proposed after a read index: see write_members(). */
 static const struct method methods[] = {
-    ETCD_METHOD("Cluster/MemberList", member_list_request, METHOD_VOTER, nullptr,
-                on_list),
+    ETCD_METHOD("Cluster/MemberList", member_list_request, METHOD_VOTER,
+                nullptr, on_list),
     CHANGE_METHOD("/etcdserverpb.Cluster/MemberAdd",
                   etcdserverpb__member_add_request, METHOD_READ, check_add,
                   on_add),

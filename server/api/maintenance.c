@@ -137,8 +137,9 @@ static void on_status(struct rpc_call *c, const void *m)
     struct raft *raft = node_raft(s->node);
     Etcdserverpb__StatusResponse rs = ETCDSERVERPB__STATUS_RESPONSE__INIT;
     Etcdserverpb__DowngradeInfo downgrade = ETCDSERVERPB__DOWNGRADE_INFO__INIT;
-    const char *problem =
-        s->parts->quorum != nullptr ? quorum_problem(s->parts->quorum) : nullptr;
+    const char *problem = s->parts->quorum != nullptr
+                              ? quorum_problem(s->parts->quorum)
+                              : nullptr;
     Etcdserverpb__AlarmResponse alarms = ETCDSERVERPB__ALARM_RESPONSE__INIT;
     struct arena *arena = rpc_call_arena(c);
 
@@ -347,8 +348,8 @@ void leader_moves_tick(struct leader_moves *moves, struct service *s)
 }
 
 static const struct method methods[] = {
-    ETCD_METHOD("Maintenance/Status", status_request, METHOD_ANY_MEMBER, nullptr,
-                on_status),
+    ETCD_METHOD("Maintenance/Status", status_request, METHOD_ANY_MEMBER,
+                nullptr, on_status),
     CHANGE_METHOD("/etcdserverpb.Maintenance/Alarm",
                   etcdserverpb__alarm_request, METHOD_ANY_MEMBER, nullptr,
                   on_alarm),

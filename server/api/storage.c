@@ -369,8 +369,8 @@ static const struct method methods[] = {
                 on_compact),
     ETCD_METHOD("Maintenance/Hash", hash_request, METHOD_ANY_MEMBER, nullptr,
                 on_hash),
-    ETCD_METHOD("Maintenance/HashKV", hash_kvrequest, METHOD_ANY_MEMBER, nullptr,
-                on_hash_kv),
+    ETCD_METHOD("Maintenance/HashKV", hash_kvrequest, METHOD_ANY_MEMBER,
+                nullptr, on_hash_kv),
     ETCD_METHOD("Maintenance/Defragment", defragment_request, METHOD_ANY_MEMBER,
                 nullptr, on_defragment),
 };

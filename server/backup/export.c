@@ -311,7 +311,8 @@ enum statedb_status export_measure(struct exporter *e, size_t bytes_max)
         begin_pass(e);
     }
     e->work_bytes = 0;
-    while (st == STATEDB_OK && e->writer != nullptr && e->work_bytes < bytes_max) {
+    while (st == STATEDB_OK && e->writer != nullptr &&
+           e->work_bytes < bytes_max) {
         st = export_row(e);
     }
     if (export_size(e) > 0) {

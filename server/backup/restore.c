@@ -120,7 +120,8 @@ static void begin(const char *member_dir, const char *draft)
      */
     static const char *const before[] = {RESTORE_DRAFT ".new", ETCD_MARKER,
                                          nullptr};
-    static const char *const begun[] = {RESTORE_DRAFT "*", ETCD_MARKER, nullptr};
+    static const char *const begun[] = {RESTORE_DRAFT "*", ETCD_MARKER,
+                                        nullptr};
     char *why =
         claim_check_unused(member_dir, files_exist(draft) ? begun : before);
     int error;

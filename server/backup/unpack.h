@@ -7,7 +7,6 @@
 #ifndef PAWL_UNPACK_H
 #define PAWL_UNPACK_H
 
-
 /* Returns false if source is a regular file that is not compressed, or if it
  * does not exist. */
 bool unpack_is_needed(const char *source);

@@ -97,7 +97,8 @@ static bool is_empty_directory(const char *parent, const char *entry)
     static const char *const ignored[] = {"lost+found", nullptr};
     char *path = mem_printf("%s/%s", parent, entry), *name = nullptr;
     bool is_empty = files_exist(path) &&
-                    files_find(path, all, ignored, &name) == 0 && name == nullptr;
+                    files_find(path, all, ignored, &name) == 0 &&
+                    name == nullptr;
 
     free(name);
     free(path);

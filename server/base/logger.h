@@ -7,7 +7,6 @@
 #ifndef PAWL_LOGGER_H
 #define PAWL_LOGGER_H
 
-
 enum log_level { LOG_DEBUG, LOG_INFO, LOG_WARN, LOG_ERROR };
 
 void logger_set_level(enum log_level level);

@@ -44,7 +44,8 @@ struct notifier {
 static uint64_t interval_ms(void)
 {
     const char *text = getenv("WATCHDOG_USEC");
-    uint64_t watchdog_ms = text != nullptr ? strtoull(text, nullptr, 10) / 1000 : 0;
+    uint64_t watchdog_ms =
+        text != nullptr ? strtoull(text, nullptr, 10) / 1000 : 0;
     uint64_t ms = watchdog_ms / REPORTS_PER_WATCHDOG;
 
     return ms > 0 && ms < INTERVAL_MS_MAX ? ms : INTERVAL_MS_MAX;
@@ -111,7 +112,7 @@ void notifier_set_ready(struct notifier *n)
 bool notifier_is_due(const struct notifier *n)
 {
     return n != nullptr && (clock_ms() - n->reported_ms >= n->interval_ms ||
-                         atomic_load(&n->is_ready) != n->reported_ready);
+                            atomic_load(&n->is_ready) != n->reported_ready);
 }
 
 void notifier_report(struct notifier *n, const char *format, ...)

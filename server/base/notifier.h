@@ -11,7 +11,6 @@
 #ifndef PAWL_NOTIFIER_H
 #define PAWL_NOTIFIER_H
 
-
 struct notifier;
 
 /* Returns NULL if no manager asks for reports. All functions accept NULL. */

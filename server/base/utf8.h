@@ -6,7 +6,6 @@
 #ifndef PAWL_UTF8_H
 #define PAWL_UTF8_H
 
-
 /* Returns true if the string is valid UTF-8, without overlong encodings and
  * without control characters. */
 bool utf8_is_plain_text(const char *text);

@@ -140,7 +140,8 @@ struct worker *worker_new(struct event_base *base,
     ASSERT(config->run != nullptr);
     w->config = *config;
     w->owner = pthread_self();
-    w->stall_timer = config->uses_disk ? stall_timer_new(config->name) : nullptr;
+    w->stall_timer =
+        config->uses_disk ? stall_timer_new(config->name) : nullptr;
     STAILQ_INIT(&w->todo);
     STAILQ_INIT(&w->done);
     pthread_mutex_init(&w->mutex, nullptr);

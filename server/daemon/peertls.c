@@ -88,11 +88,12 @@ static bool use_own_key(struct peertls *p, const struct options *o,
     config.cert = certificate;
     config.key = key;
     config.unknown_ca_error =
-        secret != nullptr ? "cluster secret mismatch: the peer has a different "
-                         "--cluster-secret-file, or none"
-                       : "the cluster secret is missing: the peer uses "
-                         "--cluster-secret-file or --peer-trusted-ca-file, but "
-                         "the local member does not";
+        secret != nullptr
+            ? "cluster secret mismatch: the peer has a different "
+              "--cluster-secret-file, or none"
+            : "the cluster secret is missing: the peer uses "
+              "--cluster-secret-file or --peer-trusted-ca-file, but "
+              "the local member does not";
     if (ca != nullptr) {
         config.check = TLS_CHECK_CA;
         config.ca = ca;
@@ -188,10 +189,11 @@ static bool use_certificates(struct peertls *p, const struct options *o,
 
     if (config.cert_file == nullptr || config.key_file == nullptr ||
         config.ca_file == nullptr) {
-        *error = mem_printf("--%s requires --%s", certificate_flag(o),
-                            config.cert_file == nullptr  ? "peer-cert-file"
-                            : config.key_file == nullptr ? "peer-key-file"
-                                                      : "peer-trusted-ca-file");
+        *error =
+            mem_printf("--%s requires --%s", certificate_flag(o),
+                       config.cert_file == nullptr  ? "peer-cert-file"
+                       : config.key_file == nullptr ? "peer-key-file"
+                                                    : "peer-trusted-ca-file");
     } else if ((config.client_cert_file == nullptr) !=
                (config.client_key_file == nullptr)) {
         *error = mem_printf("--peer-client-cert-file and "

@@ -661,7 +661,8 @@ static enum start_status open_directory(struct start *s)
     if (error == nullptr) {
         error = save_member_key(s);
     }
-    return error != nullptr ? fail(s, error) : finish_load(s, load_directory(s));
+    return error != nullptr ? fail(s, error)
+                            : finish_load(s, load_directory(s));
 }
 
 /* ---- 4. repair a corrupt log --------------------------------------------- */

@@ -37,7 +37,8 @@ static void finish(struct quorum_check *p, const char *why)
 
 static void on_read(struct node_read *read, enum status st)
 {
-    finish((struct quorum_check *)read, st == ST_OK ? nullptr : status_text(st));
+    finish((struct quorum_check *)read,
+           st == ST_OK ? nullptr : status_text(st));
 }
 
 static void on_timeout(void *context)
@@ -244,9 +245,9 @@ static void respond_checks(struct http_request *r, const char *quorum)
     if (failed && awaited != nullptr) {
         lines = arena_printf(rpc_call_arena(r->call), "%s%s\n", lines, awaited);
     } else if (!failed) {
-        lines =
-            arena_printf(rpc_call_arena(r->call), "%sok\n",
-                         http_has_parameter(r, "verbose", nullptr) ? lines : "");
+        lines = arena_printf(rpc_call_arena(r->call), "%sok\n",
+                             http_has_parameter(r, "verbose", nullptr) ? lines
+                                                                       : "");
     }
     http_respond_text(r, failed ? 503 : 200, lines);
 }
@@ -275,8 +276,8 @@ void serve_checks(struct http_request *r)
             strcmp(wanted_check(r), checks[i].name) == 0) {
             is_known = true;
         }
-        needs_quorum =
-            needs_quorum || (checks[i].run == nullptr && is_wanted(r, &checks[i]));
+        needs_quorum = needs_quorum ||
+                       (checks[i].run == nullptr && is_wanted(r, &checks[i]));
     }
     if (!is_known) {
         http_respond_text(r, 404, "404 page not found\n");

@@ -72,7 +72,8 @@ static bool is_host_allowed(const struct http_request *r)
 {
     const char *hosts = r->config->hosts;
 
-    return hosts == nullptr || has(hosts, "*") || rpc_call_tls(r->call) != nullptr ||
+    return hosts == nullptr || has(hosts, "*") ||
+           rpc_call_tls(r->call) != nullptr ||
            has(hosts, without_port(r, header(r, "host")));
 }
 

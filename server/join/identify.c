@@ -81,8 +81,8 @@ static void respond(struct identify *s, struct rpc_call *c, const request *rq)
     rs.applied_index = applier_index(node_applier(s->node));
     rs.flags_hash = members_identity(raft_configuration_now(r)).flags_hash;
     rs.bootstrap_entries = entries;
-    if (trust_check_caller(s->trust, peers_key_of(s->peers, rq->member), nullptr,
-                           c) == ST_OK) {
+    if (trust_check_caller(s->trust, peers_key_of(s->peers, rq->member),
+                           nullptr, c) == ST_OK) {
         rs.n_bootstrap_entries = bootstrap_find(r, entries);
     }
     rpc_call_reply(c, &rs.base);
@@ -311,8 +311,8 @@ static void send_request(const struct identify *s, struct identify_call *call,
     call->channel =
         peers_channel_new(s->loop, s->trust, call->address, election_ms);
     c = rpc_call_start(call->channel, PATH,
-                       &pawl__peer__v1__identify_response__descriptor, nullptr, 0,
-                       timeout_ms, &events, call);
+                       &pawl__peer__v1__identify_response__descriptor, nullptr,
+                       0, timeout_ms, &events, call);
     rpc_call_send(c, &rq->base);
     rpc_call_half_close(c);
 }

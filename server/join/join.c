@@ -250,11 +250,12 @@ static enum join_outcome wait_for_members(struct joiner *j,
 {
     set_phase(j, PHASE_DISCOVER);
     j->unlisted_ms = 0;
-    return report(
-        out, JOIN_WAITING, "waiting for the existing cluster members: %s: %s",
-        r->calls[0].address,
-        r->calls[0].response != nullptr ? "the server has no data for this cluster"
-                                     : r->calls[0].error);
+    return report(out, JOIN_WAITING,
+                  "waiting for the existing cluster members: %s: %s",
+                  r->calls[0].address,
+                  r->calls[0].response != nullptr
+                      ? "the server has no data for this cluster"
+                      : r->calls[0].error);
 }
 
 /* Do two responses list this server as a member of different clusters? */
@@ -470,7 +471,7 @@ static const struct member *find_creator(const struct joiner *j,
         const struct identify_call *call = find_call(j, r, m->id);
 
         if (call != nullptr ? call->response->bootstrap_requested
-                         : j->config.identify->bootstrap_requested) {
+                            : j->config.identify->bootstrap_requested) {
             return m;
         }
     }
@@ -551,7 +552,8 @@ static struct round_summary examine(const struct joiner *j,
         s.has_successor |= rs->member != 0 && rs->member != self->id;
         if (member_has_key(self, listed_key(rs, self->id))) {
             s.has_lost_log |= has_lost_log(j, rs, self->id);
-            s.own = s.own == nullptr || rs->n_bootstrap_entries > 0 ? rs : s.own;
+            s.own =
+                s.own == nullptr || rs->n_bootstrap_entries > 0 ? rs : s.own;
         }
     }
     return s;

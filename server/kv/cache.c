@@ -267,7 +267,8 @@ static bool evict_one(struct kv *kv)
     struct cached *v = TAILQ_FIRST(&c->lists[SAVED]);
     size_t size;
 
-    if (v == nullptr || cache_bytes(c) <= c->bytes_max || kv->state != KV_IDLE) {
+    if (v == nullptr || cache_bytes(c) <= c->bytes_max ||
+        kv->state != KV_IDLE) {
         return false;
     }
     if (v->record->is_wanted) {
@@ -359,8 +360,8 @@ static void take_fetched(struct kv *kv, struct batch *b)
     b->has_fetched = false;
     while ((pair = batch_next_fetched(b, &at, &sub)) != nullptr) {
         struct record *r = find_cold(kv, slice_of(pair->key));
-        bool is_newest =
-            r != nullptr && r->mod_revision == pair->mod_revision && r->sub == sub;
+        bool is_newest = r != nullptr &&
+                         r->mod_revision == pair->mod_revision && r->sub == sub;
 
         if (!is_newest) {
             continue;

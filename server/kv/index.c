@@ -463,7 +463,7 @@ int64_t index_node_created(const struct index *ix, const struct index_node *n)
 
     for (unsigned i = 0; ix->created != nullptr && i < n->n; i++) {
         int64_t created = slot_live(n, i) == 0 ? INT64_MAX
-                          : n->leaf            ? ix->created(n->item[i])
+                          : n->leaf ? ix->created(n->item[i])
                                     : inner_of_const(n)->bounds[i].created;
 
         oldest = created < oldest ? created : oldest;

@@ -33,8 +33,9 @@ static void respond_campaign(struct rpc_call *c, const struct waiter_outcome *o)
         bool has_lease =
             lease_exists(applier_leases(service_of(c)->applier), o->lease);
 
-        service_fail(
-            c, has_lease ? ST_CANDIDATE_KEY_DELETED : ST_LEASE_NOT_FOUND, nullptr);
+        service_fail(c,
+                     has_lease ? ST_CANDIDATE_KEY_DELETED : ST_LEASE_NOT_FOUND,
+                     nullptr);
         return;
     }
     if (o->status != ST_OK) {
@@ -539,8 +540,9 @@ void elections_tick(struct election_calls *es)
 
 static const struct method methods[] = {
     METHOD_WITH("/v3electionpb.Election/Campaign",
-                v3electionpb__campaign_request, METHOD_WRITE, nullptr, on_campaign,
-                .on_message = method_dispatch, .on_close = waiter_closed),
+                v3electionpb__campaign_request, METHOD_WRITE, nullptr,
+                on_campaign, .on_message = method_dispatch,
+                .on_close = waiter_closed),
     METHOD("/v3electionpb.Election/Proclaim", v3electionpb__proclaim_request,
            METHOD_WRITE, check_proclaim, on_proclaim),
     METHOD("/v3electionpb.Election/Resign", v3electionpb__resign_request,

@@ -157,10 +157,10 @@ static void on_break(struct rpc_call *c, const void *m)
     const Pawl__V1__BreakRequest *rq = m;
     const char *user = caller_subject(c).user;
 
-    release(c, rq->key, rq->token,
-            arena_printf(rpc_call_arena(c),
-                         LOCK_VALUE_PREFIX "broken by %s: %s",
-                         user != nullptr ? user : rpc_call_peer(c), rq->reason));
+    release(
+        c, rq->key, rq->token,
+        arena_printf(rpc_call_arena(c), LOCK_VALUE_PREFIX "broken by %s: %s",
+                     user != nullptr ? user : rpc_call_peer(c), rq->reason));
 }
 
 /* ---- Check --------------------------------------------------------------- */

@@ -401,7 +401,8 @@ static void send_fields(const struct subscription *sub, struct slice fields)
     service_fill_header(s, &header, kv_revision(applier_kv(s->applier)));
     rs.header = &header;
     out = rpc_call_reserve_with_tail(
-        sub->call, protobuf_c_message_get_packed_size(&rs.base), fields, nullptr);
+        sub->call, protobuf_c_message_get_packed_size(&rs.base), fields,
+        nullptr);
     if (out != nullptr) {
         protobuf_c_message_pack(&rs.base, out);
     }
@@ -496,7 +497,8 @@ static void start(struct node_read *r, enum status st)
         fail(sub, st);
         return;
     }
-    sub->user = user != nullptr ? auth_user_id(service_auth(sub->call), user) : 0;
+    sub->user =
+        user != nullptr ? auth_user_id(service_auth(sub->call), user) : 0;
     evict_oldest_for(sub);
     sub->item = (struct index_item){(const uint8_t *)&sub->id, sizeof(sub->id),
                                     .live = true};

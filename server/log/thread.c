@@ -141,7 +141,8 @@ static void save_metadata(struct logthread *t, size_t n)
     int error;
 
     for (size_t i = 0; i < n; i++) {
-        hs = t->batches[i].hard_state != nullptr ? t->batches[i].hard_state : hs;
+        hs =
+            t->batches[i].hard_state != nullptr ? t->batches[i].hard_state : hs;
     }
     if (t->member_dir == nullptr || hs == nullptr ||
         (hs->term == t->metadata.term &&

@@ -113,9 +113,10 @@ static EVP_PKEY *read_public_key(struct slice pem)
 {
     BIO *in = BIO_new_mem_buf(pem.data, (int)pem.size);
     X509 *certificate =
-        in != nullptr ? PEM_read_bio_X509(in, nullptr, nullptr, NO_PASSPHRASE) : nullptr;
+        in != nullptr ? PEM_read_bio_X509(in, nullptr, nullptr, NO_PASSPHRASE)
+                      : nullptr;
     EVP_PKEY *key = certificate != nullptr ? X509_get_pubkey(certificate)
-                                        : read_pem(pem, false);
+                                           : read_pem(pem, false);
 
     X509_free(certificate);
     BIO_free(in);
@@ -198,7 +199,7 @@ struct jwt_key *jwt_key_new(const char *method, struct slice private_key,
     }
     k->can_sign = true;
     *error = k->method == nullptr ? "sign-method is missing or unknown"
-                               : read_keys(k, private_key, public_key);
+                                  : read_keys(k, private_key, public_key);
     if (*error != nullptr) {
         jwt_key_free(k);
         return nullptr;
@@ -224,10 +225,10 @@ static EVP_MD_CTX *begin(const struct jwt_key *k, bool sign)
     const EVP_MD *digest = m->digest != nullptr ? m->digest() : nullptr;
     EVP_MD_CTX *c = EVP_MD_CTX_new();
     EVP_PKEY_CTX *settings;
-    bool ok =
-        c != nullptr &&
-        (sign ? EVP_DigestSignInit(c, &settings, digest, nullptr, k->key)
-              : EVP_DigestVerifyInit(c, &settings, digest, nullptr, k->key)) == 1;
+    bool ok = c != nullptr &&
+              (sign ? EVP_DigestSignInit(c, &settings, digest, nullptr, k->key)
+                    : EVP_DigestVerifyInit(c, &settings, digest, nullptr,
+                                           k->key)) == 1;
 
     if (ok && m->family == RSA_PSS) {
         ok =

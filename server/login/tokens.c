@@ -364,7 +364,7 @@ static bool is_current(const struct auth *a, const struct jwt_claims *claims)
     const struct auth_user *u = auth_find_user(a, claims->user);
 
     return u != nullptr ? claims->revision >= u->valid_from
-                     : claims->revision > auth_revision(a);
+                        : claims->revision > auth_revision(a);
 }
 
 /* The arena `scratch` receives the decoded parts of the token. */
@@ -376,7 +376,8 @@ static enum status identify(struct tokens *t, const struct auth *a,
 
     if (k != nullptr) {
         *claims = k->claims;
-    } else if (t->key == nullptr || !jwt_decode(t->key, token, scratch, claims)) {
+    } else if (t->key == nullptr ||
+               !jwt_decode(t->key, token, scratch, claims)) {
         return ST_INVALID_AUTH_TOKEN;
     }
     if (is_outside_lifetime(t, a, claims, now) || !is_current(a, claims)) {

@@ -41,7 +41,8 @@ static const struct tls_validity *most_urgent(const struct tls_certificates *c,
 
     for (size_t i = 0; i < c->n; i++) {
         if (c->list[i].expires >= retired_before &&
-            (most == nullptr || expiry_is_more_urgent(c->list[i], *most, now_s))) {
+            (most == nullptr ||
+             expiry_is_more_urgent(c->list[i], *most, now_s))) {
             most = &c->list[i];
         }
     }

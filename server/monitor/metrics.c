@@ -134,7 +134,8 @@ static void print_server(struct buffer *out, const struct service *s)
     gauge(out, "pawl_cluster_id_mismatch",
           "Whether a member of a different cluster keeps trying to connect (1 "
           "or 0).",
-          s->parts->foreign_peer != nullptr && s->parts->foreign_peer[0] != '\0');
+          s->parts->foreign_peer != nullptr &&
+              s->parts->foreign_peer[0] != '\0');
     counter(out, "etcd_server_leader_changes_seen_total",
             "Total number of leader changes seen by this member.",
             stats.leader_changes);

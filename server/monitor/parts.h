@@ -5,7 +5,6 @@
 #ifndef PAWL_MONITOR_PARTS_H
 #define PAWL_MONITOR_PARTS_H
 
-
 /*
  * How the ports are protected. StatsResponse in pawl.proto explains the flags.
  */

@@ -90,7 +90,7 @@ static const char *duration_text(const struct health_check *c, int64_t s)
 {
     return s >= 2 * DAY_S    ? TEXT("%" PRId64 " days", s / DAY_S)
            : s >= 2 * HOUR_S ? TEXT("%" PRId64 " hours", s / HOUR_S)
-           : s >= 120        ? TEXT("%" PRId64 " minutes", s / 60)
+           : s >= 120 ? TEXT("%" PRId64 " minutes", s / 60)
                       : TEXT("%" PRId64 " second%s", s, s == 1 ? "" : "s");
 }
 
@@ -294,8 +294,8 @@ static const Pawl__V1__StatsResponse__Lag *lag_of(const struct health_check *c,
 static void check_lag(struct health_check *c, raft_id id, const stats *reported)
 {
     const Pawl__V1__StatsResponse__Lag *lag = lag_of(c, id);
-    bool is_far_behind =
-        lag != nullptr && (lag->entries > LAG_ENTRIES_MAX || lag->ms > LAG_MS_MAX);
+    bool is_far_behind = lag != nullptr && (lag->entries > LAG_ENTRIES_MAX ||
+                                            lag->ms > LAG_MS_MAX);
     bool is_unready = reported->waits_for[0] != '\0';
     /*
      * If the member has fallen far behind while running, advice to wait would
@@ -533,7 +533,8 @@ static void check_certificates(struct health_check *c, raft_id id,
 static void check_ports(struct health_check *c)
 {
     bool has_users = auth_is_enabled(applier_auth(c->service->applier));
-    const char *any_client = nullptr, *clear_text = nullptr, *any_peer = nullptr;
+    const char *any_client = nullptr, *clear_text = nullptr,
+               *any_peer = nullptr;
 
     for (size_t i = 0; i < c->n; i++) {
         const stats *reported = c->reports[i]->stats;

@@ -112,9 +112,9 @@ static void watch_links(struct member_stats *stats, struct arena *arena)
     struct link_state *links = mem_alloc(n + 1, sizeof(*links));
 
     for (size_t i = 0; i < n; i++) {
-        struct link_state k = {members[i].id,
-                               failure_of(stats, members[i].id, arena) != nullptr,
-                               node_now_ms(s->node)};
+        struct link_state k = {
+            members[i].id, failure_of(stats, members[i].id, arena) != nullptr,
+            node_now_ms(s->node)};
 
         for (size_t j = 0; j < stats->n_links; j++) {
             if (stats->links[j].id == k.id &&

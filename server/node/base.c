@@ -34,7 +34,7 @@ uint64_t node_now_ms(const struct node *n)
 uint64_t node_boot_ms(const struct node *n)
 {
     return n->env.boot_ms != nullptr ? n->env.boot_ms(n->env.context)
-                                  : node_now_ms(n);
+                                     : node_now_ms(n);
 }
 
 bool node_is_voter(const struct node *n, raft_id id)

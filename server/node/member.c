@@ -297,7 +297,8 @@ enum status node_append_change(struct node *n, const uint8_t *data, size_t size)
     arena_init(&arena);
     change =
         pawl__command__v1__member_change__unpack(&arena.allocator, size, data);
-    st = change != nullptr ? check_and_propose(n, change) : ST_COMMAND_NOT_APPLIED;
+    st = change != nullptr ? check_and_propose(n, change)
+                           : ST_COMMAND_NOT_APPLIED;
     arena_release(&arena);
     return st;
 }

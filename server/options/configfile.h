@@ -5,7 +5,6 @@
 #ifndef PAWL_CONFIGFILE_H
 #define PAWL_CONFIGFILE_H
 
-
 /*
  * section is the parent key, or NULL. value is never empty; it is NULL for a
  * mapping, or for a list with items other than strings. All are borrowed for

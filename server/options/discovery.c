@@ -157,7 +157,8 @@ bool discovery_set_cluster(struct options *o)
      * immediately, because waiting would not fix that.
      */
     for (unsigned i = 0;
-         a.error != nullptr && a.n_own == 0 && o->restore_from == nullptr; i++) {
+         a.error != nullptr && a.n_own == 0 && o->restore_from == nullptr;
+         i++) {
         if (i % ATTEMPTS_PER_LOG_LINE == 0) {
             report_line(LOG_WARN, "waiting for DNS: --discovery-srv '%s': %s",
                         q.domain, a.error);

@@ -8,17 +8,11 @@
 #include "proto/base/base.h"
 
 #define IGNORED(name, same, instead)                                           \
-    {                                                                          \
-        name, ETCD_FLAG_IGNORED, false, same, instead                          \
-    }
+    {name, ETCD_FLAG_IGNORED, false, same, instead}
 #define IGNORED_SWITCH(name, same, instead)                                    \
-    {                                                                          \
-        name, ETCD_FLAG_IGNORED, true, same, instead                           \
-    }
+    {name, ETCD_FLAG_IGNORED, true, same, instead}
 #define REJECTED(name, same, instead)                                          \
-    {                                                                          \
-        name, ETCD_FLAG_REJECTED, false, same, instead                         \
-    }
+    {name, ETCD_FLAG_REJECTED, false, same, instead}
 
 #define NO_DISCOVERY                                                           \
     "discovery services are not supported: use --initial-cluster or "          \

@@ -101,8 +101,8 @@ bool images_check_volumes(const struct options *o, bool is_default)
     char *in_root, *in_var;
     bool ok;
 
-    if (images_own_volume() == nullptr || (!is_default && o->data_dir[0] == '/') ||
-        has_member(o)) {
+    if (images_own_volume() == nullptr ||
+        (!is_default && o->data_dir[0] == '/') || has_member(o)) {
         return true;
     }
     in_root = is_default ? mem_printf("/%s.etcd", o->name)

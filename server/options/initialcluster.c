@@ -236,7 +236,8 @@ static bool replace_socket(char **text, size_t start)
 {
     char *old = *text;
 
-    if (url_socket_path(old + start) == nullptr || strchr(old, ',') != nullptr) {
+    if (url_socket_path(old + start) == nullptr ||
+        strchr(old, ',') != nullptr) {
         return false;
     }
     *text = mem_printf("%.*s" URL_OF_ANY_PORT, (int)start, old);

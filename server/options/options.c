@@ -108,7 +108,8 @@ static bool has_password(const char *value)
     for (const char *c = value; (c = strstr(c, "://")) != nullptr; c += 3) {
         const char *at = memchr(c + 3, '@', strcspn(c + 3, "/,"));
 
-        if (at != nullptr && memchr(c + 3, ':', (size_t)(at - c - 3)) != nullptr) {
+        if (at != nullptr &&
+            memchr(c + 3, ':', (size_t)(at - c - 3)) != nullptr) {
             return true;
         }
     }
@@ -129,7 +130,7 @@ static bool take(struct options *o, const char *name, const char *value)
         return true;
     }
     return other != nullptr ? take_etcd_flag(other, name, value)
-                         : report_unknown_flag(name);
+                            : report_unknown_flag(name);
 }
 
 static bool is_misspelled_protection(const char *name)
@@ -231,7 +232,8 @@ static bool is_switch(const char *name)
     const struct flag *f = flags_find(name);
     const struct etcd_flag *other = etcd_flag_find(name);
 
-    return f != nullptr ? f->value == nullptr : other != nullptr && other->is_switch;
+    return f != nullptr ? f->value == nullptr
+                        : other != nullptr && other->is_switch;
 }
 
 static const char *file_name(const char *path)
@@ -505,7 +507,7 @@ static enum options_result read_all(struct options *o, int argc, char **argv)
     result = read_flags(o, argc, argv);
     if (result != OPTIONS_DONE) {
         ok = (o->config_file != nullptr ? read_config_file(o)
-                                     : images_check_no_config_file()) &&
+                                        : images_check_no_config_file()) &&
              ok;
     }
     return ok ? result : OPTIONS_BAD;
@@ -516,8 +518,8 @@ static bool choose_log_format(const struct options *o)
     const char *logger = o->logger != nullptr ? o->logger : "capnslog";
     bool is_zap = strcmp(logger, "zap") == 0;
     const char *format = o->log_format != nullptr ? o->log_format
-                         : is_zap              ? "json"
-                                               : "text";
+                         : is_zap                 ? "json"
+                                                  : "text";
 
     logger_set_json(strcmp(format, "json") == 0);
     if (!is_zap && strcmp(logger, "capnslog") != 0) {

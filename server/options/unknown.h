@@ -6,7 +6,6 @@
 #ifndef PAWL_UNKNOWN_H
 #define PAWL_UNKNOWN_H
 
-
 /* Could name be a misspelling of flag? */
 bool unknown_is_close(const char *name, const char *flag);
 

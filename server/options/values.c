@@ -382,7 +382,8 @@ static bool is_same_port(const char *a, const char *b)
     const char *port = strrchr(a, ':');
 
     if (path_a != nullptr || path_b != nullptr) {
-        return path_a != nullptr && path_b != nullptr && strcmp(path_a, path_b) == 0;
+        return path_a != nullptr && path_b != nullptr &&
+               strcmp(path_a, path_b) == 0;
     }
     return strcmp(port, strrchr(b, ':')) == 0 && strcmp(port, ":0") != 0 &&
            (strcasecmp(a, b) == 0 || is_wildcard(a) || is_wildcard(b));
@@ -457,7 +458,8 @@ static bool check_data_dir(const struct options *o)
     if (files_exist(o->member_dir)) {
         return true;
     }
-    if (strchr("\"'~$ ", path[0]) != nullptr || text_begins_with(path, "file:") ||
+    if (strchr("\"'~$ ", path[0]) != nullptr ||
+        text_begins_with(path, "file:") ||
         strchr(" \t\r\n", path[strlen(path) - 1]) != nullptr) {
         return report_bad(
             "data-dir", path,

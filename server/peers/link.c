@@ -159,8 +159,9 @@ static void stream_closed(struct peer_stream *s, enum grpc_code code,
     }
     if (s == &s->link->raft && code != GRPC_CANCELLED) {
         snprintf(s->link->failure, sizeof(s->link->failure), "%s",
-                 text != nullptr && text[0] != '\0' ? text
-                                                 : grpc_code_name((int)code));
+                 text != nullptr && text[0] != '\0'
+                     ? text
+                     : grpc_code_name((int)code));
     }
     s->call = nullptr;
     s->hello_sent = false;
@@ -390,8 +391,9 @@ static struct rpc_call *stream_get_call(struct peer_stream *s,
         s->call = rpc_call_start(s->channel, s->path, s->answer, nullptr, 0, 0,
                                  events, s);
     }
-    if (s->call != nullptr && rpc_call_queued(s->call) >
-                               (bytes_max > 0 ? bytes_max : QUEUED_BYTES_MAX)) {
+    if (s->call != nullptr &&
+        rpc_call_queued(s->call) >
+            (bytes_max > 0 ? bytes_max : QUEUED_BYTES_MAX)) {
         return nullptr;
     }
     return s->call;
@@ -589,7 +591,8 @@ void link_connect(struct link *k, uint64_t retry_delay_ms)
 {
     uint64_t now_ms = clock_ms();
 
-    if (k->raft.call == nullptr && now_ms - k->raft.opened_ms >= retry_delay_ms) {
+    if (k->raft.call == nullptr &&
+        now_ms - k->raft.opened_ms >= retry_delay_ms) {
         send_batch(&k->raft, nullptr, 0);
     }
     if (k->appends.call == nullptr &&

@@ -116,7 +116,8 @@ static void update_kind(struct peers *p, struct link *k)
         return;
     }
     k->kind = LINK_UNLISTED;
-    if (p->node != nullptr && members_is_removed(peers_known_members(p), k->id)) {
+    if (p->node != nullptr &&
+        members_is_removed(peers_known_members(p), k->id)) {
         k->kind = LINK_REMOVED;
         k->until_ms = clock_ms() + p->config.removed_contact_ms;
     }
@@ -150,7 +151,8 @@ static bool is_obsolete(const struct link *k, uint64_t now_ms)
 {
     switch (k->kind) {
     case LINK_UNLISTED:
-        return LIST_EMPTY(&k->inbounds) && (k->raft.call == nullptr || k->raft.up);
+        return LIST_EMPTY(&k->inbounds) &&
+               (k->raft.call == nullptr || k->raft.up);
     case LINK_REMOVED:
         return now_ms >= k->until_ms;
     default:

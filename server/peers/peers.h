@@ -51,7 +51,7 @@ struct trust;
  * flag. */
 #define PEERS_MESSAGE_BYTES_MAX ((size_t)64 << 20)
 static_assert(RAFT_ENTRY_BYTES_MAX + (8 << 20) <= PEERS_MESSAGE_BYTES_MAX,
-               "the largest entry may follow a batch of others");
+              "the largest entry may follow a batch of others");
 
 struct peers;
 

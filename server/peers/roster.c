@@ -37,8 +37,9 @@ static const struct member *find_key(const struct peers *p, raft_id id)
 {
     const struct member *m = members_find(peers_known_members(p), id);
 
-    return m != nullptr && member_key(m).size > 0 ? m
-                                               : members_find(&p->expected, id);
+    return m != nullptr && member_key(m).size > 0
+               ? m
+               : members_find(&p->expected, id);
 }
 
 struct slice peers_key_of(const struct peers *p, raft_id id)
@@ -66,10 +67,11 @@ void peers_expect_key(struct peers *p, raft_id id, struct slice key)
 void peers_remember(struct peers *p, const Pawl__Peer__V1__Hello *h,
                     const uint8_t *key)
 {
-    peers_expect_key(p, h->from,
-                     trust_compares_keys(p->config.trust)
-                         ? (struct slice){key, key != nullptr ? PEER_KEY_BYTES : 0}
-                         : slice_of(h->key));
+    peers_expect_key(
+        p, h->from,
+        trust_compares_keys(p->config.trust)
+            ? (struct slice){key, key != nullptr ? PEER_KEY_BYTES : 0}
+            : slice_of(h->key));
 }
 
 void peers_expect_keys(struct peers *p, Pawl__Command__V1__Member *const *list,

@@ -57,7 +57,7 @@ bool trust_compares_keys(const struct trust *t)
 struct slice trust_own_key(const struct trust *t)
 {
     return t != nullptr ? (struct slice){t->key->hash, sizeof(t->key->hash)}
-                     : (struct slice){};
+                        : (struct slice){};
 }
 
 static struct seen *find(const struct trust *t, const char *address)

@@ -303,8 +303,9 @@ char *claim_check_data_dir(const char *data_dir, const char *path)
         return why;
     }
     why = check_absent(data_dir, of_etcd, none, reject_etcd);
-    return why != nullptr ? why
-                       : check_absent(data_dir, of_pawl, none, reject_parent);
+    return why != nullptr
+               ? why
+               : check_absent(data_dir, of_pawl, none, reject_parent);
 }
 
 /* The names "snap" and "wal" prove nothing, because pawl's markers have them
@@ -334,7 +335,8 @@ char *claim_check_unused(const char *path, const char *const *allowed)
                                        nullptr};
     char *why = claim_check_no_etcd(path);
 
-    return why != nullptr ? why : check_absent(path, used, allowed, reject_used);
+    return why != nullptr ? why
+                          : check_absent(path, used, allowed, reject_used);
 }
 
 char *claim_check_no_restore(const char *data_dir)

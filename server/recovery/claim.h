@@ -11,7 +11,6 @@
 #ifndef PAWL_CLAIM_H
 #define PAWL_CLAIM_H
 
-
 /*
  * --restore-from builds state.db under this name, and renames it as its last
  * step. If this file exists without a state.db, a restore was interrupted or

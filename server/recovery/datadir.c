@@ -255,8 +255,8 @@ static struct diagnosis finish_replacements(struct datadir *d)
 {
     char *error = replace_recover(d->raft_path);
 
-    return diagnosis_from_error(error != nullptr ? error
-                                              : replace_recover(d->state_path));
+    return diagnosis_from_error(
+        error != nullptr ? error : replace_recover(d->state_path));
 }
 
 enum datadir_status datadir_scan(struct datadir *d, const char *path,
@@ -333,7 +333,8 @@ static enum datadir_status load_log(struct datadir *d)
 enum datadir_status datadir_load(struct datadir *d,
                                  const struct datadir_config *config)
 {
-    static step *const read_ids[] = {inspect_metadata, inspect_log_file, nullptr};
+    static step *const read_ids[] = {inspect_metadata, inspect_log_file,
+                                     nullptr};
     static step *const load_state[] = {
         inspect_divergence, remove_diverged_marker, inspect_state_file,
         remove_rewrite_marker, nullptr};

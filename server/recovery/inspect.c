@@ -157,7 +157,8 @@ static void checkpoint_state(const struct datadir *d)
     char ignored[DATADIR_ERROR_BYTES];
     struct statedb *db;
 
-    if (d->statedb == nullptr && d->member_id != 0 && files_exist(d->state_path) &&
+    if (d->statedb == nullptr && d->member_id != 0 &&
+        files_exist(d->state_path) &&
         statedb_open(d->state_path, d->vfs, d->cluster_id, d->member_id, &db,
                      ignored, sizeof(ignored)) == STATEDB_OK) {
         statedb_close(db);

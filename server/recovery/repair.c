@@ -170,7 +170,7 @@ static void on_request(struct rpc_call *c, const ProtobufCMessage *m)
         return;
     }
     why = r->raft != nullptr ? peers_check_hello(r->peers, c, rq->hello)
-                          : check_caller(r, c, rq->hello);
+                             : check_caller(r, c, rq->hello);
     if (why != ST_OK) {
         if (r->raft != nullptr) {
             peers_log_rejection(r->peers, c, rq->hello, why, status_text(why));
@@ -322,8 +322,8 @@ static void fetch(struct source *s)
     /* The call has no deadline, since a reply may be large and the network
      * slow. Pings find a dead connection. */
     s->call = rpc_call_start(s->channel, METHOD,
-                             &pawl__peer__v1__fetch_reply__descriptor, nullptr, 0,
-                             0, &events, s);
+                             &pawl__peer__v1__fetch_reply__descriptor, nullptr,
+                             0, 0, &events, s);
     rpc_call_send(s->call, &rq.base);
     rpc_call_half_close(s->call);
 }

@@ -177,7 +177,7 @@ static char *client_name(struct rpc_call *c)
     size_t size = port != nullptr ? (size_t)(port - peer) : strlen(peer);
 
     return user != nullptr ? mem_printf("user %s", user)
-                        : mem_printf("%.*s", (int)size, peer);
+                           : mem_printf("%.*s", (int)size, peer);
 }
 
 /* Finds or creates the client, and schedules it for due_ms or earlier. */

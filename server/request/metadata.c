@@ -82,7 +82,8 @@ static bool parse_session(const struct rpc_call *c, struct slice text,
 {
     const uint8_t *dot =
         text.size > 0 ? memchr(text.data, '.', text.size) : nullptr;
-    struct slice id = {text.data, dot != nullptr ? (size_t)(dot - text.data) : 0};
+    struct slice id = {text.data,
+                       dot != nullptr ? (size_t)(dot - text.data) : 0};
     uint64_t lease, grant;
 
     if (!text_to_number(id, 16, &lease) ||

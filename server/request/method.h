@@ -59,10 +59,12 @@ struct method {
  * protobuf-c's functions.
  */
 #define METHOD_WITH(name, type, kind, check, handler, ...)                     \
-    {                                                                          \
-        {.path = name, .request = &type##__descriptor, __VA_ARGS__}, kind,     \
-            check, handler, nullptr, false                                        \
-    }
+    {{.path = name, .request = &type##__descriptor, __VA_ARGS__},              \
+     kind,                                                                     \
+     check,                                                                    \
+     handler,                                                                  \
+     nullptr,                                                                  \
+     false}
 /* A row for a unary method. The context of its calls must be NULL or begin with
  * a struct call_context. */
 #define METHOD(name, type, kind, check, handler)                               \
@@ -73,13 +75,15 @@ struct method {
     METHOD("/etcdserverpb." name, etcdserverpb__##type, kind, check, handler)
 /* A row for a unary method that has `proposes` set. */
 #define CHANGE_METHOD(name, type, kind, check, handler)                        \
-    {                                                                          \
-        {.path = name,                                                         \
-         .request = &type##__descriptor,                                       \
-         .on_message = method_dispatch,                                        \
-         .on_close = service_closed},                                          \
-            kind, check, handler, nullptr, true                                   \
-    }
+    {{.path = name,                                                            \
+      .request = &type##__descriptor,                                          \
+      .on_message = method_dispatch,                                           \
+      .on_close = service_closed},                                             \
+     kind,                                                                     \
+     check,                                                                    \
+     handler,                                                                  \
+     nullptr,                                                                  \
+     true}
 
 struct method_table {
     const struct method *methods;

@@ -22,7 +22,7 @@ static bool is_redirectable(const struct rpc_call *c)
     /* A starting member has no methods. A maintenance call is meant for one
      * particular member. */
     return m == nullptr || (!m->client_streams && !m->server_streams &&
-                         strstr(m->path, ".Maintenance/") == nullptr);
+                            strstr(m->path, ".Maintenance/") == nullptr);
 }
 
 /* With WithRequireLeader(), a program asks to see the error "no leader". */

@@ -19,7 +19,7 @@
 #include "server/log/metadata.h"
 
 static_assert(PAGE_BYTES == RAFT_STORE_PAGE_SIZE,
-               "disk.h cannot read the WAL of raft.db");
+              "disk.h cannot read the WAL of raft.db");
 
 #define COPY_BYTES (16 * PAGE_BYTES)
 

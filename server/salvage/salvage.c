@@ -186,7 +186,8 @@ static void read_sources(struct salvage *s, const struct salvage_options *o)
 static bool lacks_values(const struct merge *m)
 {
     for (size_t i = 0; i < m->n_groups; i++) {
-        if (m->groups[i].chosen != nullptr && m->groups[i].chosen->lacks_value) {
+        if (m->groups[i].chosen != nullptr &&
+            m->groups[i].chosen->lacks_value) {
             return true;
         }
     }

@@ -45,7 +45,7 @@ enum {
 };
 static_assert(AFTER_HEAD_CHECKSUM == PART_COLUMNS, "the schema has changed");
 static_assert(REVISION_COLUMNS + PART_COLUMNS <= PAGES_COLUMNS_MAX,
-               "pages.h cannot decode a revision");
+              "pages.h cannot decode a revision");
 
 /* The columns of value_parts. The id is the rowid, so it is stored as NULL. */
 enum { PART_ID, PART_BYTES, PART_N_COLUMNS };

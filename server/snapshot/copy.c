@@ -410,8 +410,8 @@ bool snapshot_copy_is_in_progress(struct snapshots *s)
 void snapshot_copy_retain_log(const struct snapshots *s)
 {
     const struct copy *c = s->copy;
-    bool is_describing =
-        c != nullptr && c->state == COPY_DESCRIBING && !c->failed && !c->unwanted;
+    bool is_describing = c != nullptr && c->state == COPY_DESCRIBING &&
+                         !c->failed && !c->unwanted;
 
     node_retain_log(s->parts.node,
                     snapshots_lower_index(s->needed_index,

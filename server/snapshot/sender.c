@@ -129,7 +129,8 @@ static void set_state(struct transfer *t, enum transfer_state next)
     };
 
     ASSERT((allowed_from[next] & 1u << t->state) != 0);
-    ASSERT(next != DELEGATED || (is_requested_by_raft(t) && t->copy == nullptr));
+    ASSERT(next != DELEGATED ||
+           (is_requested_by_raft(t) && t->copy == nullptr));
     ASSERT((next != OPENING && next != SENDING) || t->copy != nullptr);
     t->state = next;
 }
@@ -359,8 +360,8 @@ static void open_stream(struct transfer *t)
     t->compressor = ZSTD_createCCtx();
     ASSERT(t->compressor != nullptr);
     t->call = rpc_call_start(t->channel, "/pawl.peer.v1.Peer/Snapshot",
-                             &pawl__peer__v1__snapshot_ack__descriptor, nullptr, 0,
-                             0, &events, t);
+                             &pawl__peer__v1__snapshot_ack__descriptor, nullptr,
+                             0, 0, &events, t);
     peers_hello(s->parts.peers, t->to, &hello);
     snapshot_header_encode(&t->copy->header, &header);
     first.hello = &hello;

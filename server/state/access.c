@@ -416,7 +416,8 @@ static const struct row rows[] = {
     {ETCD(snapshot_request), ACCESS_ROOT, nullptr},
     {ETCD(move_leader_request), ACCESS_ROOT, nullptr},
     {ETCD(downgrade_request), ACCESS_ROOT, nullptr},
-    {&grpc__health__v1__health_check_request__descriptor, ACCESS_PUBLIC, nullptr},
+    {&grpc__health__v1__health_check_request__descriptor, ACCESS_PUBLIC,
+     nullptr},
 
     /* auth_apply() checks changes of users and roles again when they are
      * applied. The handlers let a user read its own record and its roles. */

@@ -16,10 +16,8 @@
 #define PAGE_BYTES ((size_t)64 << 10)
 
 #define FIELD(type, member)                                                    \
-    {                                                                          \
-        type, offsetof(struct changeset_row, member),                          \
-            sizeof(((struct changeset_row *)nullptr)->member)                     \
-    }
+    {type, offsetof(struct changeset_row, member),                             \
+     sizeof(((struct changeset_row *)nullptr)->member)}
 #define NUMBER(member) FIELD(FIELD_NUMBER, member)
 #define ID(member) FIELD(FIELD_ID, member)
 #define TEXT(member) FIELD(FIELD_TEXT, member)
@@ -214,7 +212,8 @@ static uint8_t *allocate_row(struct changeset *c, size_t size)
     if (page == nullptr || page->capacity - page->size < size) {
         size_t capacity = size > first ? size : first;
 
-        page = mem_realloc(nullptr, 1, sizeof(*page) + capacity); /* not zeroed */
+        page =
+            mem_realloc(nullptr, 1, sizeof(*page) + capacity); /* not zeroed */
         page->size = 0;
         page->capacity = capacity;
         STAILQ_INSERT_TAIL(&c->pages, page, link);

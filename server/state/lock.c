@@ -223,7 +223,8 @@ enum status lock_check_put(const struct kv *kv,
         return lock_check_key(key, rq->lease);
     }
     is_lock_key = lock_is_key(key, pair.lease, nullptr);
-    if (!rq->ignore_lease && lock_is_key(key, rq->lease, nullptr) != is_lock_key) {
+    if (!rq->ignore_lease &&
+        lock_is_key(key, rq->lease, nullptr) != is_lock_key) {
         return ST_LOCK_LEASE_IMMUTABLE;
     }
     if (is_lock_key && !rq->ignore_value &&
@@ -319,7 +320,8 @@ static struct queued_key *seek_key(const struct locks *l,
 
 static int64_t waiter_token(const struct lock *lock)
 {
-    return lock->first_waiter != nullptr ? lock->first_waiter->token : INT64_MAX;
+    return lock->first_waiter != nullptr ? lock->first_waiter->token
+                                         : INT64_MAX;
 }
 
 /* Returns true if a key with this mode, directly after the holders, may hold
@@ -593,7 +595,7 @@ bool lock_seek_key(const struct locks *l, struct slice name, int64_t from,
     struct index_cursor cursor;
     const struct queued_key *k =
         lock != nullptr ? seek_key(l, lock, from > 0 ? from : 0, 0, &cursor)
-                     : nullptr;
+                        : nullptr;
 
     if (k != nullptr) {
         *out = describe_key(k, k->token < waiter_token(lock));

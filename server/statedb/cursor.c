@@ -165,7 +165,8 @@ static bool step_range(struct cursor *c, struct cursor_part *p, size_t *work,
     struct kv *kv = applier_kv(c->cursors->applier);
     bool is_compacted = c->batch != nullptr && scan_is_compacted(c->scan, kv);
 
-    if (c->scan != nullptr && (c->batch == nullptr || is_outdated(c, is_compacted))) {
+    if (c->scan != nullptr &&
+        (c->batch == nullptr || is_outdated(c, is_compacted))) {
         if (c->has_sent) {
             c->status = is_compacted ? ST_COMPACTED : ST_NOT_CAUGHT_UP;
             return false;

@@ -31,20 +31,22 @@ enum statedb_status statedb_open_reader(struct statedb *db, struct reader **out)
             sqlite3_db_config(r->db, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, &off);
     }
     if (code == SQLITE_OK) {
-        code = sqlite3_prepare_v3(r->db, fetch_text, -1,
-                                  SQLITE_PREPARE_PERSISTENT, &r->fetch, nullptr);
+        code =
+            sqlite3_prepare_v3(r->db, fetch_text, -1, SQLITE_PREPARE_PERSISTENT,
+                               &r->fetch, nullptr);
     }
     if (code == SQLITE_OK) {
-        code =
-            sqlite3_prepare_v3(r->db, GET_PARTS_TEXT, -1,
-                               SQLITE_PREPARE_PERSISTENT, &r->get_parts, nullptr);
+        code = sqlite3_prepare_v3(r->db, GET_PARTS_TEXT, -1,
+                                  SQLITE_PREPARE_PERSISTENT, &r->get_parts,
+                                  nullptr);
     }
     *out = r;
     if (code != SQLITE_OK) {
         return statedb_fail_with(
             db, statedb_status_of(code),
             "cannot open the file for reading: %s (SQLite %d)",
-            r->db != nullptr ? sqlite3_errmsg(r->db) : sqlite3_errstr(code), code);
+            r->db != nullptr ? sqlite3_errmsg(r->db) : sqlite3_errstr(code),
+            code);
     }
     return STATEDB_OK;
 }

@@ -117,7 +117,8 @@ bool statedb_is_corrupt(const struct statedb *db)
 const char *statedb_fetch_error(const struct statedb *db,
                                 enum statedb_fetcher who)
 {
-    return db->fetchers[who].error[0] != '\0' ? db->fetchers[who].error : nullptr;
+    return db->fetchers[who].error[0] != '\0' ? db->fetchers[who].error
+                                              : nullptr;
 }
 
 enum statedb_status statedb_fetch_status(const struct statedb *db,

@@ -61,8 +61,8 @@ struct catchup *catchup_new(const struct catchup_config *config)
     cu->config = *config;
     cu->batch = history_batch_new(config->history, (uint64_t)config->first,
                                   config->on_fetched, config->context);
-    changes_init(&cu->found, config->from, config->to, config->to.data == nullptr,
-                 config->first, config->last);
+    changes_init(&cu->found, config->from, config->to,
+                 config->to.data == nullptr, config->first, config->last);
     return cu;
 }
 
@@ -214,7 +214,7 @@ static void drop_batch(struct catchup *cu)
         cu->at = cu->collected = 0;
         changes_continue(&cu->found, c->last,
                          c->spare_bytes != nullptr ? c->spare_bytes(c->context)
-                                                : 0);
+                                                   : 0);
     }
 }
 
@@ -265,7 +265,7 @@ size_t catchup_bytes(const struct catchup *cu)
 {
     return sizeof(*cu) + changes_bytes(&cu->found) + cu->batch_bytes +
            (cu->shared != nullptr ? shared_bytes(cu->shared).size
-                               : cu->packed.size);
+                                  : cu->packed.size);
 }
 
 bool catchup_is_done(const struct catchup *cu)

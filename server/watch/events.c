@@ -74,7 +74,7 @@ void events_set_packed(struct event_batch *batch, struct buffer *b)
 {
     batch->shared = b->size > SHARED_BYTES_MIN ? shared_new(b) : nullptr;
     batch->packed = batch->shared != nullptr ? shared_bytes(batch->shared)
-                                          : slice_of_buffer(b);
+                                             : slice_of_buffer(b);
 }
 
 /* ---- packed events ------------------------------------------------------- */

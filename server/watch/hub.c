@@ -384,7 +384,7 @@ static bool can_send(const struct hub *h, const struct match *m,
     const struct event_batch *batch =
         &m->batches[event_options_number(w->options)];
     size_t size = batch->shared != nullptr ? shared_bytes_needed(batch->shared)
-                                        : batch->packed.size;
+                                           : batch->packed.size;
 
     if (batch->revision == 0) {
         size = m->bytes + (w->options.prev_kv ? m->previous_bytes : 0);
@@ -848,7 +848,7 @@ static void check_range(void *context, struct interval_node *node)
         ASSERT(w->range == range);
         ASSERT(w->state == WATCHER_UNSYNCED ? first != nullptr : !w->is_pinned);
         ASSERT(first != nullptr ? first->state == WATCHER_UNSYNCED
-                             : s->task.run_queue == nullptr);
+                                : s->task.run_queue == nullptr);
         ASSERT(s->reader == nullptr || is_reader_for(s->reader, first));
         ASSERT(s->charged == 0 ||
                (s->reader != nullptr && s->reader->charged_stream == s));

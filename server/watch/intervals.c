@@ -27,7 +27,8 @@ static void update(struct interval_node *node)
     if (node->left != nullptr && compare_ends(node->left->end, node->end) > 0) {
         node->end = node->left->end;
     }
-    if (node->right != nullptr && compare_ends(node->right->end, node->end) > 0) {
+    if (node->right != nullptr &&
+        compare_ends(node->right->end, node->end) > 0) {
         node->end = node->right->end;
     }
 }

@@ -140,7 +140,8 @@ static struct request *take_in_turn(struct generator *g)
     for (size_t i = 0; i < g->config.connections; i++) {
         size_t turn = g->next_connection++ % g->config.connections;
         struct connection *c = g->connections[turn];
-        struct request *r = connection_is_open(c) ? connection_take(c) : nullptr;
+        struct request *r =
+            connection_is_open(c) ? connection_take(c) : nullptr;
 
         if (r) {
             return r;

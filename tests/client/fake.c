@@ -65,8 +65,8 @@ static bool begin(struct rpc_call *c, enum fake_method m)
     }
     if (step.how == FAKE_FAIL || step.how == FAKE_RECORDED) {
         /* Only pawl's own errors get a name. The others are sent as by etcd. */
-        for (enum status st = ST_OK + 1; step.text != nullptr && st < STATUS_COUNT;
-             st++) {
+        for (enum status st = ST_OK + 1;
+             step.text != nullptr && st < STATUS_COUNT; st++) {
             if (strncmp(step.text, "pawl: ", 6) == 0 &&
                 strcmp(step.text, status_text(st)) == 0) {
                 rpc_call_set_status(c, st);
@@ -691,7 +691,8 @@ static void on_queue(struct rpc_call *c, const ProtobufCMessage *m)
 
 #define UNARY(name, type, handler)                                             \
     {                                                                          \
-        .path = (name), .request = &type##__descriptor,                        \
+        .path = (name),                                                        \
+        .request = &type##__descriptor,                                        \
         .on_message = (handler),                                               \
     }
 

@@ -36,14 +36,16 @@ struct builder {
 
 static void builder_init(struct builder *b, const struct flood *f)
 {
-    const char *json = f->is_http1 ? json_call_path_of(f->method->path) : nullptr;
+    const char *json =
+        f->is_http1 ? json_call_path_of(f->method->path) : nullptr;
 
     b->flood = f;
     b->rng = f->envelope_seed;
     snprintf(b->path, sizeof(b->path), json != nullptr ? "/v3%s" : "%s",
              json != nullptr ? json : f->method->path);
     envelope_init(&b->envelope, f->envelope_seed,
-                  f->route != nullptr ? f->route : b->path, f->route != nullptr);
+                  f->route != nullptr ? f->route : b->path,
+                  f->route != nullptr);
     if (f->token != nullptr) {
         envelope_add_header(&b->envelope,
                             f->is_http1 ? "authorization" : "token", f->token);

@@ -269,7 +269,7 @@ static bool is_covered(const struct trial *t)
     bool is_write = kind == METHOD_WRITE || kind == METHOD_FENCED;
 
     return is_write && t->run->user == nullptr ? t->n_rejected_at_apply > 0
-                                            : t->n_rejected > 0;
+                                               : t->n_rejected > 0;
 }
 
 size_t rejections_check(const struct rejection_run *run)

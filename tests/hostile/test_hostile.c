@@ -283,7 +283,7 @@ static bool passes(const char *program, const struct attack *attack,
         if (child > 0 && WIFSIGNALED(status)) {
             printf("%s\n", strsignal(WTERMSIG(status)));
         }
-        report_failure(attack != nullptr             ? attack->shape.name
+        report_failure(attack != nullptr          ? attack->shape.name
                        : run == search_rejections ? "rejections"
                                                   : "search");
         if (attack == nullptr) {
@@ -326,7 +326,8 @@ int main(int argc, char **argv)
     allow_many_files();
     if (name != nullptr && name[0] >= '0' && name[0] <= '9') {
         uint64_t seed = strtoull(name, nullptr, 0);
-        time_t end = time(nullptr) + (argc > 2 ? strtol(argv[2], nullptr, 10) : 0);
+        time_t end =
+            time(nullptr) + (argc > 2 ? strtol(argv[2], nullptr, 10) : 0);
 
         do {
             for (size_t i = 0; i < ARRAY_LENGTH(runs); i++) {
@@ -348,7 +349,8 @@ int main(int argc, char **argv)
         n_passed += passes(argv[0], nullptr, search_rejections, seed);
         n_runs++;
     }
-    for (size_t i = 0; name == nullptr && i < ARRAY_LENGTH(runs); i++, n_runs++) {
+    for (size_t i = 0; name == nullptr && i < ARRAY_LENGTH(runs);
+         i++, n_runs++) {
         n_passed += passes(argv[0], nullptr, runs[i].run, DEFAULT_SEED);
     }
     printf("%zu passed, %zu failed\n", n_passed, n_runs - n_passed);

@@ -515,7 +515,8 @@ static void many_streams(struct buffer *b)
 {
     wire_preface(b, WIRE_WINDOW_DEFAULT);
     for (uint32_t i = 0; i < 5000; i++) {
-        wire_call(b, 2 * i + 1, "/etcdserverpb.Lease/LeaseKeepAlive", nullptr, 0);
+        wire_call(b, 2 * i + 1, "/etcdserverpb.Lease/LeaseKeepAlive", nullptr,
+                  0);
     }
 }
 
@@ -599,7 +600,8 @@ int main(void)
 
     directory =
         mem_printf("%s/pawl-memory-XXXXXX", base != nullptr ? base : "/tmp");
-    if (mkdtemp(directory) == nullptr || getrlimit(RLIMIT_NOFILE, &files) != 0) {
+    if (mkdtemp(directory) == nullptr ||
+        getrlimit(RLIMIT_NOFILE, &files) != 0) {
         perror(directory);
         return 1;
     }

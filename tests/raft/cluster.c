@@ -930,8 +930,8 @@ void cluster_compact(struct cluster *c, raft_id id, raft_index index)
     /*
      * A pending restore is written first, and leaves fewer entries to compact.
      */
-    if (s->raft != nullptr && index > s->disk.prev_index && index <= s->applied &&
-        index >= raft_first_index(s->raft)) {
+    if (s->raft != nullptr && index > s->disk.prev_index &&
+        index <= s->applied && index >= raft_first_index(s->raft)) {
         raft_compact(s->raft, index);
         disk_compact(&s->disk, index);
         check_server(c, s);

@@ -26,7 +26,7 @@ struct command {
 };
 
 [[noreturn]] static void fail(const struct script *s, const char *why,
-                           const char *what)
+                              const char *what)
 {
     fprintf(stderr, "%s:%u: %s: %s\n", s->path, s->line, why, what);
     abort();
@@ -305,7 +305,8 @@ static void do_work(struct script *s, const struct command *c)
 static void do_propose(struct script *s, const struct command *c)
 {
     raft_id id = number(s, word(s, c, 1));
-    enum raft_status st = cluster_propose(s->cluster, id, word(s, c, 2), nullptr);
+    enum raft_status st =
+        cluster_propose(s->cluster, id, word(s, c, 2), nullptr);
 
     if (st != RAFT_OK) {
         print(s, "%llu: %s\n", (ull)id, raft_status_text(st));

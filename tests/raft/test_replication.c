@@ -408,14 +408,15 @@ static const struct raft_entry no_voters[] = {
 };
 
 #define APPEND(...)                                                            \
-    {                                                                          \
-        .type = RAFT_APPEND_ENTRIES, .from = 2, .to = 1, .term = 7,            \
-        .log_index = 1, .log_term = 1, .n_entries = 2, __VA_ARGS__             \
-    }
-#define PLAIN(t, ...)                                                          \
-    {                                                                          \
-        .type = t, .from = 2, .to = 1, .term = 7, __VA_ARGS__                  \
-    }
+    {.type = RAFT_APPEND_ENTRIES,                                              \
+     .from = 2,                                                                \
+     .to = 1,                                                                  \
+     .term = 7,                                                                \
+     .log_index = 1,                                                           \
+     .log_term = 1,                                                            \
+     .n_entries = 2,                                                           \
+     __VA_ARGS__}
+#define PLAIN(t, ...) {.type = t, .from = 2, .to = 1, .term = 7, __VA_ARGS__}
 
 static const struct {
     const char *why;

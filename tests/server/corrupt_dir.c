@@ -61,8 +61,9 @@ void corrupt_dir_sql_in(const char *name, const char *text)
     sqlite3 *db;
 
     ck_assert_int_eq(sqlite3_open(path, &db), SQLITE_OK);
-    ck_assert_msg(sqlite3_exec(db, text, nullptr, nullptr, nullptr) == SQLITE_OK, "%s",
-                  sqlite3_errmsg(db));
+    ck_assert_msg(sqlite3_exec(db, text, nullptr, nullptr, nullptr) ==
+                      SQLITE_OK,
+                  "%s", sqlite3_errmsg(db));
     if (strncmp(text, "PRAGMA", 6) != 0) {
         ck_assert_int_eq(sqlite3_changes(db), 1);
     }
@@ -151,7 +152,8 @@ static struct raft_entry bootstrap_entry(void)
         for (size_t i = 0; i < 3; i++) {
             servers[i] = (struct raft_server){i + 1, RAFT_VOTER};
         }
-        c.extra = members_encode(corrupt_dir_members, 3, nullptr, &c.extra_size);
+        c.extra =
+            members_encode(corrupt_dir_members, 3, nullptr, &c.extra_size);
         data = raft_configuration_encode(&c, &size);
         free(c.extra);
     }

@@ -270,7 +270,7 @@ static inline bool enqueue(struct locks_spec *s, num lock, num lease, num mode)
     struct data *d = &s->data;
     num token = d->revision;
 
-    REQUIRE(is_usable(d, lease));                      /* I7 */
+    REQUIRE(is_usable(d, lease));                         /* I7 */
     REQUIRE(find_key(&d->queue, lock, lease) == nullptr); /* I11 */
     REQUIRE(token > d->last_token[lock]); /* I9: one key for a revision */
     d->queue.at[d->queue.n++] = (struct queued_key){lock, lease, mode, token};
@@ -357,8 +357,8 @@ static inline bool accept_token(struct locks_spec *s, num lock, num lease,
     struct lock_history *highest = &s->highest[lock];
 
     REQUIRE(k != nullptr && k->token == token); /* I8 */
-    REQUIRE(holds(&s->data.queue, k));       /* I8 */
-    REQUIRE(is_usable(&s->data, lease));     /* I8, after a recovery */
+    REQUIRE(holds(&s->data.queue, k));          /* I8 */
+    REQUIRE(is_usable(&s->data, lease));        /* I8, after a recovery */
     REQUIRE(!is_write || k->mode != SHARED);
 
     check(s, token >= s->recovered_at, TOKEN_SURVIVES_RECOVERY);

@@ -55,7 +55,7 @@ static struct search_node {
     bool is_expanded;
     int n_choices;
     STATE choices[CHOICES_MAX];
-} * search_path[DEPTH_MAX];
+} *search_path[DEPTH_MAX];
 
 static int search_to_print = -1; /* the choice that TRY() describes */
 unsigned char search_hash[16];

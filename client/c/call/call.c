@@ -207,7 +207,8 @@ static void set_timeouts(const struct call *c, enum step step,
  */
 static void check_success(enum step step, struct attempt *a)
 {
-    bool needs_response = a->request->convert != nullptr || step != STEP_REQUEST;
+    bool needs_response =
+        a->request->convert != nullptr || step != STEP_REQUEST;
 
     if (a->outcome.code != GRPC_OK) {
         return;

@@ -61,13 +61,14 @@ char *failures_text(const struct failures *f, const struct endpoints *e)
 
             if ((one->timed_out || one->text != nullptr) &&
                 (int)rank_of(one) == rank) {
-                text_printf(
-                    &text, "%s%s: %s%s%s", text.size > 0 ? "; " : "",
-                    e->addresses[endpoint],
-                    one->timed_out ? "timed out waiting for a response" : "",
-                    one->timed_out && one->text != nullptr ? ", previous attempt: "
-                                                        : "",
-                    one->text != nullptr ? one->text : "");
+                text_printf(&text, "%s%s: %s%s%s", text.size > 0 ? "; " : "",
+                            e->addresses[endpoint],
+                            one->timed_out ? "timed out waiting for a response"
+                                           : "",
+                            one->timed_out && one->text != nullptr
+                                ? ", previous attempt: "
+                                : "",
+                            one->text != nullptr ? one->text : "");
             }
         }
     }

@@ -76,7 +76,7 @@ static size_t header_offset(const ProtobufCMessage *response)
                                                         "header");
 
     return field != nullptr && field->descriptor ==
-                                &etcdserverpb__response_header__descriptor
+                                   &etcdserverpb__response_header__descriptor
                ? field->offset
                : 0;
 }
@@ -102,8 +102,9 @@ struct pawl_header header_of(const ProtobufCMessage *response)
 
 void *result_part(void **result, const void *response, size_t size)
 {
-    struct pawl_header *first = *result != nullptr ? result_alloc(*result, 1, size)
-                                                : (*result = result_new(size));
+    struct pawl_header *first = *result != nullptr
+                                    ? result_alloc(*result, 1, size)
+                                    : (*result = result_new(size));
 
     ASSERT(size >= sizeof(*first));
     *first = header_of(response);
@@ -175,7 +176,8 @@ int64_t revision_after(int64_t revision)
 ProtobufCBinaryData bytes_to(struct pawl_bytes b)
 {
     return (ProtobufCBinaryData){
-        .len = b.size, .data = (uint8_t *)(uintptr_t)b.data, /* only read */
+        .len = b.size,
+        .data = (uint8_t *)(uintptr_t)b.data, /* only read */
     };
 }
 

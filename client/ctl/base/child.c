@@ -307,7 +307,8 @@ static int print_notice(struct child *c, int wait_ms)
         return wait_ms >= 0 && wait_ms < left_ms ? wait_ms : left_ms;
     }
     if (c->notice_ms != 0) {
-        bool flag_helps = c->keepalive != nullptr && c->termination_signal == 0 &&
+        bool flag_helps = c->keepalive != nullptr &&
+                          c->termination_signal == 0 &&
                           !c->ctl->options.leave_daemons;
 
         c->notice_ms = 0;

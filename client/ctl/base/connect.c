@@ -97,7 +97,7 @@ static int open_endpoints(struct ctl *ctl, const char *endpoints, bool logs_in)
 const char *ctl_endpoint_name(const struct ctl *ctl, size_t i)
 {
     return ctl->typed_endpoints != nullptr ? ctl->typed_endpoints[i]
-                                        : pawl_endpoint(ctl->pawl, i);
+                                           : pawl_endpoint(ctl->pawl, i);
 }
 
 /* Ranks a client URL of a member. A Unix socket may be on another machine. */

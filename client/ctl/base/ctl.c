@@ -117,7 +117,8 @@ int ctl_usage(struct ctl *ctl, const struct ctl_subcommand *sub,
     if (sub != nullptr) {
         ctl_print_usage(ctl->err, sub);
     }
-    ctl_say(ctl->err, "try 'pawlctl %s%s--help'", name, sub != nullptr ? " " : "");
+    ctl_say(ctl->err, "try 'pawlctl %s%s--help'", name,
+            sub != nullptr ? " " : "");
     return CTL_USAGE;
 }
 
@@ -127,8 +128,8 @@ int ctl_wrong_arguments(struct ctl *ctl)
 
     return ctl_usage(ctl, sub, "expected %s",
                      sub->expected != nullptr ? sub->expected
-                     : sub->max > 0        ? sub->arguments
-                                           : "no arguments");
+                     : sub->max > 0           ? sub->arguments
+                                              : "no arguments");
 }
 
 /* An unknown flag is often a negative number, or a flag of the command that the

@@ -232,7 +232,8 @@ enum pawl_status ctl_download(struct pawl *p, const char *path,
                               const struct ctl_download_options *options)
 {
     static const struct ctl_download_options defaults;
-    struct save s = {.p = p, .options = options != nullptr ? options : &defaults};
+    struct save s = {.p = p,
+                     .options = options != nullptr ? options : &defaults};
     enum pawl_status status;
 
     if (!outfile_open_private(&s.file, path)) {

@@ -647,7 +647,8 @@ const char *ctl_conflicting_variable(const struct ctl_options *o)
     const char *etcd = look_up("ETCDCTL_ENDPOINTS");
     const char *domain = look_up("ETCDCTL_DISCOVERY_SRV");
     /* A value from the command line does not point into the environment. */
-    bool has_srv_flag = o->discovery_srv != nullptr && o->discovery_srv != domain;
+    bool has_srv_flag =
+        o->discovery_srv != nullptr && o->discovery_srv != domain;
 
     if (own == nullptr || o->endpoints != own || has_srv_flag) {
         return nullptr;

@@ -205,8 +205,8 @@ const char *ctl_time_text(char text[CTL_TIME_BYTES], int64_t time_s,
     long minutes;
 
     text[0] = '\0';
-    if (time_s == 0 ||
-        (is_local ? localtime_r : gmtime_r)(&(time_t){time_s}, &tm) == nullptr) {
+    if (time_s == 0 || (is_local ? localtime_r : gmtime_r)(&(time_t){time_s},
+                                                           &tm) == nullptr) {
         return text;
     }
     n = strftime(text, CTL_TIME_BYTES, "%FT%T", &tm);
@@ -340,8 +340,8 @@ void ctl_json_base64(FILE *out, struct pawl_bytes b)
 
 static bool is_in_json(const struct ctl_field *f)
 {
-    bool is_empty =
-        f->number == 0 && f->bytes.size == 0 && f->n == 0 && f->fields == nullptr;
+    bool is_empty = f->number == 0 && f->bytes.size == 0 && f->n == 0 &&
+                    f->fields == nullptr;
 
     return f->name != nullptr && f->json != CTL_NEVER &&
            (f->json == CTL_ALWAYS || !is_empty);
@@ -526,7 +526,7 @@ static struct libscols_table *table_new(const struct columns *columns)
 {
     struct libscols_table *t = scols_new_table();
 
-    ASSERT(t != nullptr);                   /* fails only without memory */
+    ASSERT(t != nullptr);                /* fails only without memory */
     scols_table_enable_noencoding(t, 1); /* cell_text() escapes the text */
     for (size_t i = 0; i < columns->n; i++) {
         const struct ctl_field *f = columns->list[i];
@@ -570,7 +570,8 @@ static char *cell_text(const struct ctl_field *f)
  */
 static char *fit_to_locale(char *text)
 {
-    bool is_decodable = mbstowcs(nullptr, text, 0) != (size_t)-1 && MB_CUR_MAX > 1;
+    bool is_decodable =
+        mbstowcs(nullptr, text, 0) != (size_t)-1 && MB_CUR_MAX > 1;
     char *ascii;
     size_t size;
     FILE *out;
@@ -677,7 +678,8 @@ static void flush_table(struct ctl_printer *p)
 
 static bool is_word(const char *name, const char *word, size_t size)
 {
-    return name != nullptr && strncmp(name, word, size) == 0 && name[size] == '\0';
+    return name != nullptr && strncmp(name, word, size) == 0 &&
+           name[size] == '\0';
 }
 
 static void print_text(struct ctl_printer *p, const struct ctl_field *fields,
@@ -716,7 +718,8 @@ void ctl_record(struct ctl_printer *p, const struct ctl_field *fields,
 
     find_columns(fields, &columns);
     if (p->format == CTL_JSON) {
-        json_value(p, &(struct ctl_field){nullptr, nullptr, CTL_FIELDS(fields)});
+        json_value(p,
+                   &(struct ctl_field){nullptr, nullptr, CTL_FIELDS(fields)});
     } else if (p->format == CTL_FIELD_LINES) {
         print_lines(p, fields);
     } else if (p->format == CTL_TABLE && columns.n > 0) {

@@ -101,7 +101,7 @@ struct ctl_field {
     CTL_TYPE_RECORD, .items = (x), .n = (x) != nullptr, .describe = (function)
 #define CTL_LIST(x, count, function)                                           \
     CTL_TYPE_LIST, .items = (x), .n = (count), .item_size = sizeof(*(x)),      \
-                   .describe = (function)
+        .describe = (function)
 #define CTL_MESSAGES(x, count, function)                                       \
     CTL_TYPE_LIST, .items = (x), .n = (count), .describe = (function)
 #define CTL_TEXTS(x, count, between)                                           \

@@ -149,7 +149,7 @@ int ctl_restore(struct ctl *ctl)
         {"data-dir", value_or(o->data_dir, o->as_etcdctl ? etcd_dir : nullptr)},
         {"initial-advertise-peer-urls",
          o->advertise_urls == nullptr && o->as_etcdctl ? "http://localhost:2380"
-                                                    : o->advertise_urls},
+                                                       : o->advertise_urls},
         {"initial-cluster", o->initial_cluster},
         {"initial-cluster-token", value_or(o->cluster_token, nullptr)},
         {"wal-dir", value_or(o->wal_dir, nullptr)},

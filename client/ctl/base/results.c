@@ -110,8 +110,8 @@ static void describe_response(struct ctl_printer *p, const void *result)
          CTL_RECORD(r->nested, ctl_txn_result)},
         {},
     };
-    const struct ctl_field fields[] = {{"Response", nullptr, CTL_FIELDS(one_of)},
-                                       {}};
+    const struct ctl_field fields[] = {
+        {"Response", nullptr, CTL_FIELDS(one_of)}, {}};
 
     ctl_record(p, fields, "\n{Response}");
 }
@@ -163,7 +163,8 @@ void ctl_watch_result(struct ctl_printer *p, const void *result)
         {"CancelReason", nullptr, CTL_TEXT(""),
          .json = p->options->as_etcdctl ? CTL_ALWAYS : CTL_NEVER},
         {"Created", nullptr, CTL_BOOL(false), .json = CTL_ALWAYS},
-        {"revision", nullptr, CTL_NUMBER(r->header.revision), .json = CTL_NEVER},
+        {"revision", nullptr, CTL_NUMBER(r->header.revision),
+         .json = CTL_NEVER},
         {},
     };
 
@@ -463,8 +464,8 @@ static bool is_response_of(const struct ctl_answer *a,
                            const Etcdserverpb__Member *m)
 {
     return a->status != nullptr ? a->status->header->member_id == m->id
-                             : HAS_SYMPTOM(a->symptoms, SYMPTOM_NO_USER) &&
-                                   ctl_advertises(m, a->endpoint);
+                                : HAS_SYMPTOM(a->symptoms, SYMPTOM_NO_USER) &&
+                                      ctl_advertises(m, a->endpoint);
 }
 
 static bool responds(const struct member *m)
@@ -489,7 +490,8 @@ static void describe_member(struct ctl_printer *p, const void *result)
         {nullptr, "STATUS", CTL_TEXT(status)},
         {nullptr, "NAME", CTL_TEXT(m->name)},
         {nullptr, "PEER ADDRS", CTL_TEXTS(m->peerurls, m->n_peerurls, ",")},
-        {nullptr, "CLIENT ADDRS", CTL_TEXTS(m->clienturls, m->n_clienturls, ",")},
+        {nullptr, "CLIENT ADDRS",
+         CTL_TEXTS(m->clienturls, m->n_clienturls, ",")},
         {nullptr, "IS LEARNER", CTL_BOOL(m->islearner != 0)},
         {"responds", nullptr, CTL_BOOL(responds(r)),
          .json = r->answers != nullptr ? CTL_ALWAYS : CTL_NEVER},
@@ -544,7 +546,8 @@ void ctl_alarms_result(struct ctl_printer *p, const void *result)
 {
     const Etcdserverpb__AlarmResponse *r = result;
     const struct ctl_field more[] = {
-        {"alarms", nullptr, CTL_MESSAGES(r->alarms, r->n_alarms, describe_alarm)},
+        {"alarms", nullptr,
+         CTL_MESSAGES(r->alarms, r->n_alarms, describe_alarm)},
         {},
     };
 
@@ -631,7 +634,8 @@ void ctl_status_answer(struct ctl_printer *p, const void *result)
     const struct ctl_answer *a = result;
     const Etcdserverpb__StatusResponse *r = a->status;
     const Pawl__V1__StatsResponse none = PAWL__V1__STATS_RESPONSE__INIT;
-    const Pawl__V1__StatsResponse *stats = a->stats != nullptr ? a->stats : &none;
+    const Pawl__V1__StatsResponse *stats =
+        a->stats != nullptr ? a->stats : &none;
 
     if (r != nullptr && p->options->as_etcdctl) {
         describe_etcdctl_status(p, a);
@@ -687,14 +691,14 @@ void ctl_health_answer(struct ctl_printer *p, const void *result)
 
     ctl_record(p, fields,
                a->error != nullptr ? "{endpoint} is unhealthy: {error}\n"
-                                : "{endpoint} is healthy: successfully "
-                                  "committed proposal: took = {took}\n");
+                                   : "{endpoint} is healthy: successfully "
+                                     "committed proposal: took = {took}\n");
 }
 
 void ctl_print_answers(FILE *out, const struct ctl_options *options,
                        ctl_describe *describe, const struct ctl_answers *all)
 {
-    ctl_print(
-        out, options, ctl_list,
-        &(struct ctl_field){nullptr, nullptr, CTL_LIST(all->list, all->n, describe)});
+    ctl_print(out, options, ctl_list,
+              &(struct ctl_field){nullptr, nullptr,
+                                  CTL_LIST(all->list, all->n, describe)});
 }

@@ -85,7 +85,7 @@ const char *ctl_version_of(const struct ctl_answer *a);
 
 /* The first field of most results. */
 #define CTL_HEADER(r)                                                          \
-    "header", nullptr, CTL_TYPE_RECORD, .items = &(r)->header, .n = 1,            \
-                                     .describe = ctl_header_fields
+    "header", nullptr, CTL_TYPE_RECORD, .items = &(r)->header, .n = 1,         \
+        .describe = ctl_header_fields
 
 #endif

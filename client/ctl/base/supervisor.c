@@ -228,7 +228,8 @@ static void add_descendants(struct ctl_tree *t)
     }
     for (size_t scan = 0, n = 0; scan < SCANS_MAX && n < t->n; scan++) {
         n = t->n;
-        each_pid("/proc", &(struct search){t, ANY_IN_TREE, nullptr}, add_if_child);
+        each_pid("/proc", &(struct search){t, ANY_IN_TREE, nullptr},
+                 add_if_child);
     }
 }
 

@@ -87,7 +87,8 @@ static enum pawl_status peek(struct pawl *p, struct pages *s,
     if (s->page == nullptr || (s->at == s->page->n_kvs && s->page->more)) {
         st = read_page(p, s);
     }
-    *kv = st == PAWL_OK && s->at < s->page->n_kvs ? &s->page->kvs[s->at] : nullptr;
+    *kv = st == PAWL_OK && s->at < s->page->n_kvs ? &s->page->kvs[s->at]
+                                                  : nullptr;
     return st;
 }
 
@@ -101,7 +102,8 @@ static enum pawl_status compare(struct pawl *p, struct pages *from,
     enum pawl_status st;
 
     while ((st = peek(p, from, &a)) == PAWL_OK &&
-           (st = peek(p, to, &b)) == PAWL_OK && (a != nullptr || b != nullptr)) {
+           (st = peek(p, to, &b)) == PAWL_OK &&
+           (a != nullptr || b != nullptr)) {
         int order = a == nullptr ? 1
                     : b == nullptr
                         ? -1
@@ -113,7 +115,8 @@ static enum pawl_status compare(struct pawl *p, struct pages *from,
             slice_equal(slice_from(a->value), slice_from(b->value))) {
             continue;
         }
-        if (!report(context, order <= 0 ? a : nullptr, order >= 0 ? b : nullptr)) {
+        if (!report(context, order <= 0 ? a : nullptr,
+                    order >= 0 ? b : nullptr)) {
             break;
         }
     }

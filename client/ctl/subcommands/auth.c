@@ -27,8 +27,8 @@ static int run_enable(struct ctl *ctl)
         /*
          * The result is ignored, because this fails if the role exists already.
          */
-        (void)ctl_call_words(ctl->pawl, "Auth/RoleAdd", (char *[]){root, nullptr},
-                             nullptr);
+        (void)ctl_call_words(ctl->pawl, "Auth/RoleAdd",
+                             (char *[]){root, nullptr}, nullptr);
         st = ctl_call_words(ctl->pawl, "Auth/UserGrantRole",
                             (char *[]){root, root, nullptr}, nullptr);
         st = st == PAWL_OK ? ctl_call(ctl->pawl, "Auth/AuthEnable", nullptr, &r)
@@ -80,7 +80,8 @@ static int prepare_user_add(struct ctl *ctl)
 
     if (has_none && password != nullptr) {
         return ctl_usage(
-            ctl, nullptr, "--no-password cannot be used with --new-user-password");
+            ctl, nullptr,
+            "--no-password cannot be used with --new-user-password");
     }
     if (!has_none && password == nullptr && colon != nullptr) {
         *colon = '\0';
@@ -179,8 +180,8 @@ static void describe_role(struct ctl_printer *p, const void *result)
 static int get_role(struct ctl *ctl, char *name)
 {
     Etcdserverpb__AuthRoleGetResponse *r;
-    enum pawl_status st =
-        ctl_call_words(ctl->pawl, "Auth/RoleGet", (char *[]){name, nullptr}, &r);
+    enum pawl_status st = ctl_call_words(ctl->pawl, "Auth/RoleGet",
+                                         (char *[]){name, nullptr}, &r);
 
     return ctl_report_with(ctl, st, describe_role, r, "Role %s\n", name);
 }
@@ -377,8 +378,8 @@ static enum pawl_status provision(struct ctl *ctl, struct provision p)
     grant.name = p.user; /* the role has the name of its user */
     st = ctl_call(ctl->pawl, "Auth/UserAdd", &add, nullptr);
     if (st == PAWL_OK || st == PAWL_EXISTS) {
-        st = ctl_call_words(ctl->pawl, "Auth/RoleAdd", (char *[]){p.user, nullptr},
-                            nullptr);
+        st = ctl_call_words(ctl->pawl, "Auth/RoleAdd",
+                            (char *[]){p.user, nullptr}, nullptr);
     }
     if (st == PAWL_OK || st == PAWL_EXISTS) {
         st = ctl_call_words(ctl->pawl, "Auth/UserGrantRole",
@@ -418,8 +419,8 @@ static enum pawl_status revoke_others(struct ctl *ctl,
     Etcdserverpb__AuthRoleRevokePermissionRequest m =
         ETCDSERVERPB__AUTH_ROLE_REVOKE_PERMISSION_REQUEST__INIT;
     Etcdserverpb__AuthRoleGetResponse *r;
-    enum pawl_status st =
-        ctl_call_words(ctl->pawl, "Auth/RoleGet", (char *[]){user, nullptr}, &r);
+    enum pawl_status st = ctl_call_words(ctl->pawl, "Auth/RoleGet",
+                                         (char *[]){user, nullptr}, &r);
 
     m.role = user;
     for (size_t i = 0; st == PAWL_OK && i < r->n_perm; i++) {

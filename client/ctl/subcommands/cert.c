@@ -285,7 +285,7 @@ static int update_list(struct ctl *ctl, char *const *serials, size_t n)
     }
     new = ctl_keep(ctl, cert_revoke(old, ca, serials, n, &error));
     return new != nullptr ? replace_file(ctl, "ca.crl", new)
-                       : fail_with(ctl, "ca.crl", error);
+                          : fail_with(ctl, "ca.crl", error);
 }
 
 /* The name is random, because two CAs with one name would be confused where
@@ -368,7 +368,8 @@ static int check_hosts(struct ctl *ctl)
 
 static int run_server(struct ctl *ctl)
 {
-    const char *name = ctl->options.out != nullptr ? ctl->options.out : "server";
+    const char *name =
+        ctl->options.out != nullptr ? ctl->options.out : "server";
 
     return create_server(ctl, name);
 }
@@ -434,7 +435,8 @@ static int renew_with(struct ctl *ctl, const char *path, char **hosts, size_t n)
     char *text, *error = nullptr, date[DATE_BYTES];
     const struct cert_info *old, *new;
 
-    if (lists == nullptr || (old = read_certificate(ctl, path, &text)) == nullptr) {
+    if (lists == nullptr ||
+        (old = read_certificate(ctl, path, &text)) == nullptr) {
         return CTL_FAILED;
     }
     if (second_part(text) != nullptr) {
@@ -535,7 +537,8 @@ static int revoke_file(struct ctl *ctl, const char *path)
     const struct cert_info *ca = read_certificate(ctl, "ca.crt", &cas), *info;
     int code = CTL_FAILED;
 
-    if (ca == nullptr || (info = read_certificate(ctl, path, &text)) == nullptr) {
+    if (ca == nullptr ||
+        (info = read_certificate(ctl, path, &text)) == nullptr) {
         return CTL_FAILED;
     }
     if (info->uses == CERT_CA) {
@@ -600,8 +603,9 @@ static int run_replace_ca(struct ctl *ctl)
                          "ca.crt already contains two CAs; finish the current "
                          "rotation with 'pawlctl cert drop-old-ca'");
     }
-    code = cert_create(&r, nullptr, new, &error) ? save_new_ca(ctl, new, old)
-                                              : fail_with(ctl, "ca.crt", error);
+    code = cert_create(&r, nullptr, new, &error)
+               ? save_new_ca(ctl, new, old)
+               : fail_with(ctl, "ca.crt", error);
     if (code == CTL_OK) {
         fprintf(ctl->out,
                 "created %s; ca.crt now contains both the new and the old CA. "
@@ -622,8 +626,9 @@ static bool is_unused(struct ctl *ctl, const char *old_ca)
 {
     const char *lists = read_optional(ctl, "ca.crl");
     const struct cert_info *ca =
-        lists != nullptr ? info_of(ctl, "the second certificate in ca.crt", old_ca)
-                      : nullptr;
+        lists != nullptr
+            ? info_of(ctl, "the second certificate in ca.crt", old_ca)
+            : nullptr;
     glob_t files = {};
     bool is_unused = ca != nullptr;
 

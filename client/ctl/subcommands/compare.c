@@ -314,7 +314,9 @@ static size_t compare_pages(struct comparison *c,
         if (a == nullptr && b == nullptr) {
             return i;
         }
-        order = a == nullptr ? 1 : b == nullptr ? -1 : compare_bytes(a->key, b->key);
+        order = a == nullptr   ? 1
+                : b == nullptr ? -1
+                               : compare_bytes(a->key, b->key);
         if (order < 0) {
             report(c, "key", a->key, "only in the first store");
         } else if (order > 0) {
@@ -637,7 +639,8 @@ static int run_compare(struct ctl *ctl)
 }
 
 const struct ctl_subcommand ctl_compare_subcommands[] = {
-    {"compare", nullptr, "ENDPOINTS ENDPOINTS", "check that two stores are equal",
+    {"compare", nullptr, "ENDPOINTS ENDPOINTS",
+     "check that two stores are equal",
      "Each store can be pawl or etcd. Compares the revision; all keys with\n"
      "their values, revisions, versions and leases; leases with their\n"
      "granted TTLs and keys; and users and roles. Old revisions and\n"

@@ -144,7 +144,8 @@ int ctl_import_directory(struct ctl *ctl)
     }
     walk = fts_open(roots, FTS_PHYSICAL | FTS_NOCHDIR, nullptr);
     ASSERT(walk != nullptr); /* fails only without memory */
-    for (errno = 0; code == CTL_OK && (f = fts_read(walk)) != nullptr; errno = 0) {
+    for (errno = 0; code == CTL_OK && (f = fts_read(walk)) != nullptr;
+         errno = 0) {
         const char *relative = f->fts_path + strlen(roots[0]);
 
         if (f->fts_level > 0 && is_ignored(f->fts_name)) {

@@ -59,7 +59,8 @@ static enum pawl_status query(const struct ctl *ctl, struct pawl *p,
     (void)ctl_call_endpoint(p, 0, "Maintenance/ClusterStats", nullptr,
                             &a->problems);
     if (!a->status->islearner) {
-        (void)ctl_call_endpoint(p, 0, "Cluster/MemberList", nullptr, &a->members);
+        (void)ctl_call_endpoint(p, 0, "Cluster/MemberList", nullptr,
+                                &a->members);
     }
     return st;
 }
@@ -207,8 +208,8 @@ static void add_cluster_problems(struct doctor *d)
         d->oldest_revision = d->source->problems->oldest_revision;
         d->oldest_time_s = d->source->problems->oldest_time;
     }
-    for (size_t i = 0; d->source != nullptr && i < d->source->problems->n_problems;
-         i++) {
+    for (size_t i = 0;
+         d->source != nullptr && i < d->source->problems->n_problems; i++) {
         add(d, *d->source->problems->problems[i]);
     }
     for (size_t i = 0; i < d->n_answers; i++) {
@@ -325,15 +326,15 @@ static void add_failure(struct doctor *d, const struct ctl_answer *a,
         (enum symptom)__builtin_ctz(a->symptoms | 1U << N_SYMPTOMS);
     const char *title =
         m != nullptr ? title_of(d, m->name, s, a->error)
-                  : title_of(d, a->endpoint, s,
-                             ctl_without_endpoint(a->error, a->endpoint));
+                     : title_of(d, a->endpoint, s,
+                                ctl_without_endpoint(a->error, a->endpoint));
     Pawl__V1__Problem p =
         problem(d->read_succeeded ? SEVERITY(WARNING) : SEVERITY(ERROR),
                 diagnoses[s].check, title, diagnoses[s].advice);
     bool is_down = m != nullptr && has(d, "member", m->id);
 
     if (a->status != nullptr ? d->source != nullptr && has(d, "quorum", 0)
-                          : is_down && s == N_SYMPTOMS) {
+                             : is_down && s == N_SYMPTOMS) {
         return;
     }
     if (s == SYMPTOM_NO_USER && !ctl_may_send_password(d->ctl, a->endpoint)) {
@@ -345,7 +346,8 @@ static void add_failure(struct doctor *d, const struct ctl_answer *a,
     }
     /* A learner rejects logins, which is not a fault. */
     if (d->source != nullptr &&
-        strstr(a->error, status_text(ST_NOT_SUPPORTED_FOR_LEARNER)) != nullptr) {
+        strstr(a->error, status_text(ST_NOT_SUPPORTED_FOR_LEARNER)) !=
+            nullptr) {
         return;
     }
     /*
@@ -353,7 +355,8 @@ static void add_failure(struct doctor *d, const struct ctl_answer *a,
      * running. It was not among --endpoints, so this machine may not be meant
      * to reach it.
      */
-    if (!is_explicit && a->status == nullptr && d->source != nullptr && !is_down) {
+    if (!is_explicit && a->status == nullptr && d->source != nullptr &&
+        !is_down) {
         p.severity = SEVERITY(NOTE);
         if (s == N_SYMPTOMS) {
             p.advice = (char *)UNREACHABLE_ADVICE;
@@ -384,7 +387,8 @@ static void add_status_errors(struct doctor *d, const struct ctl_answer *a)
 
 static void add_endpoint_problems(struct doctor *d)
 {
-    const struct ctl_answer *first = nullptr; /* the first answer with a status */
+    const struct ctl_answer *first =
+        nullptr; /* the first answer with a status */
 
     for (size_t i = 0; i < d->n_answers; i++) {
         const struct ctl_answer *a = d->answers[i];
@@ -422,10 +426,11 @@ static void print_paragraph(FILE *out, const char *text)
     for (size_t width = COLUMNS; *text != '\0';
          width = COLUMNS - strlen(INDENT)) {
         size_t size = strlen(text);
-        const char *space = size > width ? memrchr(text + 1, ' ', width) : nullptr;
+        const char *space =
+            size > width ? memrchr(text + 1, ' ', width) : nullptr;
 
         size = space != nullptr ? (size_t)(space - text)
-                             : strcspn(text, size > width ? " " : "");
+                                : strcspn(text, size > width ? " " : "");
         ctl_print_escaped(out, pawl_bytes_of(text, size));
         text += size + strspn(text + size, " ");
         fputs(*text != '\0' ? "\n" INDENT : "\n", out);

@@ -37,7 +37,8 @@ static void describe_list(struct ctl_printer *p, const void *result)
 {
     const Pawl__V1__ListGuardsResponse *r = result;
     const struct ctl_field more[] = {
-        {"guards", nullptr, CTL_MESSAGES(r->guards, r->n_guards, describe_guard),
+        {"guards", nullptr,
+         CTL_MESSAGES(r->guards, r->n_guards, describe_guard),
          .json = CTL_ALWAYS},
         {},
     };

@@ -303,14 +303,14 @@ static void describe_change(struct ctl_printer *p, const void *result)
         {nullptr, "USER", CTL_TEXT(c->user[0] != '\0' ? c->user : "-")},
         {"deleted", nullptr, CTL_BOOL(c->kv == nullptr)},
         {nullptr, "CHANGE",
-         CTL_TEXT(c->kv == nullptr         ? "deleted"
+         CTL_TEXT(c->kv == nullptr      ? "deleted"
                   : c->kv->version == 1 ? "created"
                                         : "changed")},
         {"key", p->options->prefix ? "KEY" : nullptr, CTL_BYTES(e->key)},
         {nullptr, "VALUE",
          CTL_BYTES(cell != nullptr    ? pawl_text(cell)
                    : c->kv != nullptr ? c->kv->value
-                                   : pawl_text(c->reason)),
+                                      : pawl_text(c->reason)),
          .is_verbatim = true, .is_value = true},
         {"reason", nullptr, CTL_TEXT(c->reason)},
         {"kv", nullptr, CTL_RECORD(c->kv, ctl_kv)},

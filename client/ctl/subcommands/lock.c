@@ -185,9 +185,10 @@ static enum pawl_status request(struct pawl *p, const char *name,
                                 const struct pawl_lock_options *options,
                                 struct pawl_hold **hold)
 {
-    return value == nullptr ? pawl_lock_hold(p, pawl_text(name), options, hold)
-                         : pawl_election_hold(p, pawl_text(name),
-                                              pawl_text(value), options, hold);
+    return value == nullptr
+               ? pawl_lock_hold(p, pawl_text(name), options, hold)
+               : pawl_election_hold(p, pawl_text(name), pawl_text(value),
+                                    options, hold);
 }
 
 /* Returns the remaining part of --timeout, but at least 1; or -1 if there is no
@@ -443,7 +444,8 @@ static int reject_verb_as_name(struct ctl *ctl)
 static int run_lock(struct ctl *ctl)
 {
     /* Under etcdctl, the command cannot consume the input of a shell loop. */
-    if (ctl->options.as_etcdctl && freopen("/dev/null", "r", stdin) == nullptr) {
+    if (ctl->options.as_etcdctl &&
+        freopen("/dev/null", "r", stdin) == nullptr) {
         return ctl_error(ctl, "cannot open /dev/null");
     }
     accept_sigint_as_etcdctl(ctl);

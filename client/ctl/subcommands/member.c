@@ -310,7 +310,8 @@ static int scale_with_quorum(struct ctl *ctl)
 static bool any_has_leader(const struct ctl_answers *all)
 {
     for (size_t i = 0; i < all->n; i++) {
-        if (all->list[i].status != nullptr && all->list[i].status->leader != 0) {
+        if (all->list[i].status != nullptr &&
+            all->list[i].status->leader != 0) {
             return true;
         }
     }
@@ -368,7 +369,7 @@ static int scale_deployed(struct ctl *ctl)
             " members until 'pawlctl doctor' reports a leader. %s: %s",
             deployed, ctl->number, deployed, all.list[0].endpoint,
             all.list[0].error != nullptr ? all.list[0].error
-                                      : "the member has no leader");
+                                         : "the member has no leader");
     }
     ctl_answers_release(&all);
     return code;
@@ -377,7 +378,7 @@ static int scale_deployed(struct ctl *ctl)
 static int run_scale(struct ctl *ctl)
 {
     return ctl->options.deployed != nullptr ? scale_deployed(ctl)
-                                         : scale_with_quorum(ctl);
+                                            : scale_with_quorum(ctl);
 }
 
 static void print_members(struct ctl *ctl,
@@ -421,8 +422,8 @@ static int run_list(struct ctl *ctl)
     for (size_t i = 0; code == CTL_UNAVAILABLE && r == nullptr &&
                        i < pawl_endpoint_count(ctl->pawl);
          i++) {
-        if (ctl_call_endpoint(ctl->pawl, i, "Cluster/MemberList", nullptr, &r) ==
-            PAWL_OK) {
+        if (ctl_call_endpoint(ctl->pawl, i, "Cluster/MemberList", nullptr,
+                              &r) == PAWL_OK) {
             ctl_say(ctl->err, "This member list from %s may be stale:",
                     pawl_endpoint(ctl->pawl, i));
         }

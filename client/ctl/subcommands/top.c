@@ -40,7 +40,8 @@ static enum pawl_status query(const struct ctl *ctl, struct pawl *p,
     enum pawl_status st = ctl_query_stats(ctl, p, a);
 
     if (st == PAWL_OK) { /* a->members stays NULL if this request fails */
-        (void)ctl_call_endpoint(p, 0, "Cluster/MemberList", nullptr, &a->members);
+        (void)ctl_call_endpoint(p, 0, "Cluster/MemberList", nullptr,
+                                &a->members);
     }
     return st;
 }
@@ -120,8 +121,8 @@ static double request_rate(const struct ctl_answers *before,
 
 static const char *role(const struct ctl_answer *a)
 {
-    return a == nullptr                ? "not started"
-           : a->status == nullptr      ? "down"
+    return a == nullptr             ? "not started"
+           : a->status == nullptr   ? "down"
            : leads(a)               ? "leader"
            : a->status->leader == 0 ? "no leader"
            : a->status->islearner   ? "learner"
@@ -131,8 +132,8 @@ static const char *role(const struct ctl_answer *a)
 static void print_lag(char *text, const struct ctl_answer *leader,
                       uint64_t member)
 {
-    for (size_t i = 0;
-         leader != nullptr && leader->stats != nullptr && i < leader->stats->n_lags;
+    for (size_t i = 0; leader != nullptr && leader->stats != nullptr &&
+                       i < leader->stats->n_lags;
          i++) {
         if (leader->stats->lags[i]->member == member) {
             snprintf(text, CELL_BYTES, "%" PRIu64 "ms",
@@ -166,8 +167,8 @@ static void print_member(FILE *out, const struct top *t, int name_width,
      * Check who has responded, because several members may advertise the same
      * Unix socket or address.
      */
-    bool is_own =
-        a != nullptr && a->status != nullptr && a->status->header->member_id == m->id;
+    bool is_own = a != nullptr && a->status != nullptr &&
+                  a->status->header->member_id == m->id;
     bool is_other = a != nullptr && a->status != nullptr && !is_own;
     int used;
 
@@ -413,8 +414,9 @@ static int find_members(struct top *t)
         code = CTL_UNAVAILABLE;
         for (size_t i = 0; i < r.n; i++) {
             ctl_error(t->ctl, "%s",
-                      r.list[i].error != nullptr ? r.list[i].error
-                                              : "cannot get the member list");
+                      r.list[i].error != nullptr
+                          ? r.list[i].error
+                          : "cannot get the member list");
         }
     }
     ctl_answers_release(&r);

@@ -165,7 +165,8 @@ static int handle_events(struct ctl *ctl, struct pawl_watch *w, char **command)
             ctl_error(ctl, "%s", error);
             return ctl_exit_of(status);
         }
-        if (command[0] == nullptr || r->n_events == 0 || ctl->options.as_etcdctl) {
+        if (command[0] == nullptr || r->n_events == 0 ||
+            ctl->options.as_etcdctl) {
             ctl_print(ctl->out, &ctl->options, ctl_watch_result, r);
             code = fflush(ctl->out) == 0 ? CTL_OK : CTL_FAILED;
         }
@@ -182,8 +183,8 @@ static int prepare_watch(struct ctl *ctl)
     const char *key = getenv("ETCDCTL_WATCH_KEY");
     const char *end = getenv("ETCDCTL_WATCH_RANGE_END");
 
-    if (ctl->options.as_etcdctl &&
-        ((key != nullptr && key[0] != '\0') || (end != nullptr && end[0] != '\0'))) {
+    if (ctl->options.as_etcdctl && ((key != nullptr && key[0] != '\0') ||
+                                    (end != nullptr && end[0] != '\0'))) {
         return ctl_usage(
             ctl, ctl->subcommand,
             "ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END are not supported");

@@ -6,7 +6,6 @@
 #ifndef PAWL_SQL_FILE_H
 #define PAWL_SQL_FILE_H
 
-
 #include <sqlite3.h>
 
 /*

@@ -56,7 +56,8 @@ static void log_lost_lock(struct node *n, const struct lock_loss *l)
 void node_log_lost_locks(struct node *n, raft_index index,
                          const struct lock_loss *list)
 {
-    if (list == nullptr || !node_leads(n) || index <= n->lost_locks->old_index) {
+    if (list == nullptr || !node_leads(n) ||
+        index <= n->lost_locks->old_index) {
         return;
     }
     for (const struct lock_loss *l = list; l != nullptr; l = l->next) {

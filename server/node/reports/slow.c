@@ -59,7 +59,8 @@ void node_check_pause(struct node *n)
 {
     struct node_slow *s = n->slow;
     uint64_t now_ms = node_boot_ms(n), gap_ms = now_ms - s->checked_ms;
-    uint64_t cpu_ms = n->env.cpu_ms != nullptr ? n->env.cpu_ms(n->env.context) : 0;
+    uint64_t cpu_ms =
+        n->env.cpu_ms != nullptr ? n->env.cpu_ms(n->env.context) : 0;
 
     if (s->checked_ms != 0 && gap_ms > pause_limit_ms(n)) {
         n->stats.late_heartbeats += s->n_followers;

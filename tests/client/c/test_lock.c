@@ -599,7 +599,8 @@ TEST(release_of_a_hold_does_not_claim_that_the_lock_is_still_held)
 {
     struct pawl_hold *hold;
 
-    ck_assert_int_eq(pawl_lock_hold(p, pawl_text("n"), nullptr, &hold), PAWL_OK);
+    ck_assert_int_eq(pawl_lock_hold(p, pawl_text("n"), nullptr, &hold),
+                     PAWL_OK);
     fake_respond_with(&one, FAKE_REVOKE, FAKE_FAIL, GRPC_PERMISSION_DENIED,
                       status_text(ST_PERMISSION_DENIED));
     ck_assert_int_eq(pawl_hold_release(p, hold), PAWL_MAYBE_APPLIED);

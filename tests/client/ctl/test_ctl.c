@@ -78,7 +78,8 @@ TEST(unreadable_backup_does_not_replace_the_old_file)
     char directory[] = "/tmp/pawl-test-XXXXXX", old[64];
 
     ck_assert_int_eq(EVP_Digest(FAKE_SNAPSHOT_DATA, strlen(FAKE_SNAPSHOT_DATA),
-                                fake.snapshot_hash, nullptr, EVP_sha256(), nullptr),
+                                fake.snapshot_hash, nullptr, EVP_sha256(),
+                                nullptr),
                      1);
     ck_assert_ptr_nonnull(mkdtemp(directory));
     snprintf(old, sizeof(old), "%s/pawl-20010101T000000Z.db", directory);
@@ -327,7 +328,8 @@ TEST(server_without_a_leader_is_printed_with_its_reason)
 {
     fake.no_leader = "no quorum: 1 of 3 members reachable";
     for (int i = 0; i < FAKE_STEPS; i++) {
-        fake_respond_with(&fake, FAKE_RANGE, FAKE_NO_RESPONSE, GRPC_OK, nullptr);
+        fake_respond_with(&fake, FAKE_RANGE, FAKE_NO_RESPONSE, GRPC_OK,
+                          nullptr);
     }
     ck_assert_int_eq(RUN(W("get"), W("k"), W("--command-timeout=1s")),
                      CTL_UNAVAILABLE);

@@ -62,7 +62,8 @@ static void teardown(void)
 static void set_hash(struct fake *f)
 {
     ck_assert_int_eq(EVP_Digest(FAKE_SNAPSHOT_DATA, strlen(FAKE_SNAPSHOT_DATA),
-                                f->snapshot_hash, nullptr, EVP_sha256(), nullptr),
+                                f->snapshot_hash, nullptr, EVP_sha256(),
+                                nullptr),
                      1);
 }
 

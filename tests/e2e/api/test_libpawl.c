@@ -94,7 +94,8 @@ TEST(stream_has_each_key_once_or_fails)
 
     for (uint8_t key = 1; key <= KEYS; key++) {
         assert_ok(pawl_put(p, pawl_bytes_of(&key, 1),
-                           pawl_bytes_of(value, sizeof(value)), nullptr, nullptr));
+                           pawl_bytes_of(value, sizeof(value)), nullptr,
+                           nullptr));
     }
     assert_ok(read_stream(&all));
     ck_assert_uint_gt(all.n_pieces, 1);
@@ -115,7 +116,8 @@ TEST(put_with_a_ttl_attaches_the_key_to_a_new_lease)
     struct pawl_lease_info *lease;
 
     assert_ok(pawl_put_with_ttl(p, k, k, 600, nullptr, nullptr));
-    ck_assert_int_eq(pawl_put_with_ttl(p, k, k, 0, nullptr, nullptr), PAWL_INVALID);
+    ck_assert_int_eq(pawl_put_with_ttl(p, k, k, 0, nullptr, nullptr),
+                     PAWL_INVALID);
     for (size_t i = 0; i < 2; i++) {
         ck_assert_int_eq(pawl_put_with_ttl(p, k, k, 1, &invalid[i], nullptr),
                          PAWL_INVALID);
@@ -167,7 +169,8 @@ TEST(requested_progress_has_the_revision_of_the_store)
         ck_assert_uint_eq(r->n_events, 0);
         ck_assert_int_eq(r->header.revision, revision);
         pawl_free(r);
-        assert_ok(pawl_put(p, pawl_text("other"), pawl_text(""), nullptr, nullptr));
+        assert_ok(
+            pawl_put(p, pawl_text("other"), pawl_text(""), nullptr, nullptr));
     }
     pawl_watch_stop(w);
 }
@@ -331,7 +334,8 @@ TEST(release_of_a_hold_leaves_neither_key_nor_lease)
     int64_t lease = h->lock->lease;
 
     assert_ok(pawl_put(p, pawl_text("k"), pawl_text(""),
-                       &(struct pawl_put_options){.fence = &h->fence}, nullptr));
+                       &(struct pawl_put_options){.fence = &h->fence},
+                       nullptr));
     assert_ok(pawl_hold_release(p, h));
     ck_assert_int_eq(ttl_of(lease), -1);
     o.try_only = true; /* the delay is for failures only */
@@ -372,7 +376,8 @@ TEST(J1_break_ends_one_grant_however_often_it_is_retried)
     struct pawl_put_options same_lease = {.lease = h->lock->lease};
     struct pawl_release_result *r;
 
-    assert_ok(pawl_lock_break(p, h->fence.key, h->fence.token, "a\nb", nullptr));
+    assert_ok(
+        pawl_lock_break(p, h->fence.key, h->fence.token, "a\nb", nullptr));
     ck_assert_int_eq(pawl_put(p, pawl_text("k"), pawl_text(""),
                               &(struct pawl_put_options){.fence = &h->fence},
                               nullptr),

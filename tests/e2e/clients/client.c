@@ -171,8 +171,8 @@ void stream_open(struct call *call, struct client *c, const char *path,
                  void *context)
 {
     *call = (struct call){.client = c, .receive = receive, .context = context};
-    call->rpc =
-        rpc_call_start(c->channel, path, response, nullptr, 0, 0, &events, call);
+    call->rpc = rpc_call_start(c->channel, path, response, nullptr, 0, 0,
+                               &events, call);
 }
 
 void stream_send(struct call *call, const ProtobufCMessage *m)

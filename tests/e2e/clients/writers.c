@@ -244,10 +244,12 @@ void writers_start(struct writers *w)
 {
     atomic_store(&w->run->stop, false);
     for (size_t i = 0; i < w->n_writers; i++) {
-        pthread_create(&w->writers[i].thread, nullptr, run_writer, &w->writers[i]);
+        pthread_create(&w->writers[i].thread, nullptr, run_writer,
+                       &w->writers[i]);
     }
     for (size_t i = 0; i < w->n_readers; i++) {
-        pthread_create(&w->readers[i].thread, nullptr, run_reader, &w->readers[i]);
+        pthread_create(&w->readers[i].thread, nullptr, run_reader,
+                       &w->readers[i]);
     }
 }
 

@@ -60,9 +60,9 @@ static void start_writers(struct cluster *c, struct writer *writers)
 {
     for (size_t i = 0; i < WRITERS; i++) {
         writers[i] = (struct writer){.cluster = c, .number = i};
-        ck_assert_int_eq(
-            pthread_create(&writers[i].thread, nullptr, write_keys, &writers[i]),
-            0);
+        ck_assert_int_eq(pthread_create(&writers[i].thread, nullptr, write_keys,
+                                        &writers[i]),
+                         0);
     }
     for (size_t i = 0; i < WRITERS; i++) {
         while (atomic_load(&writers[i].acknowledged) < WRITES_BEFORE) {

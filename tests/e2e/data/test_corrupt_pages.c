@@ -102,8 +102,8 @@ static int64_t number(sqlite3 *db, const char *sql)
     sqlite3_stmt *q = nullptr;
     int64_t n;
 
-    ck_assert_msg(sqlite3_prepare_v2(db, sql, -1, &q, nullptr) == SQLITE_OK, "%s",
-                  sqlite3_errmsg(db));
+    ck_assert_msg(sqlite3_prepare_v2(db, sql, -1, &q, nullptr) == SQLITE_OK,
+                  "%s", sqlite3_errmsg(db));
     ck_assert_int_eq(sqlite3_step(q), SQLITE_ROW);
     n = sqlite3_column_int64(q, 0);
     ck_assert_int_eq(sqlite3_finalize(q), SQLITE_OK);
@@ -277,7 +277,8 @@ TEST(F2_single_node_that_cannot_be_repaired_stays_down)
     struct cluster *c = up(1);
     char *log_file = mem_printf("%s/raft.db", cluster_member_dir(c, 0));
     char *out = mem_printf("%s/salvaged", cluster_dir(c)), tool[4096];
-    const char *argv[] = {tool, "--output", out, cluster_data_dir(c, 0), nullptr};
+    const char *argv[] = {tool, "--output", out, cluster_data_dir(c, 0),
+                          nullptr};
     sqlite3 *db;
 
     put_keys(c, 0, N_KEYS);

@@ -33,8 +33,8 @@ static void assert_start_fails(const char *const *argv, int status,
 
     ck_assert_msg(got == status, "status %d and not %d: %s", got, status,
                   output);
-    ck_assert_msg(strstr(output, text) != nullptr, "not in the output: \"%s\": %s",
-                  text, output);
+    ck_assert_msg(strstr(output, text) != nullptr,
+                  "not in the output: \"%s\": %s", text, output);
 }
 
 /* ---- flags --------------------------------------------------------------- */
@@ -210,7 +210,7 @@ TEST(F6_copy_of_a_running_member_does_not_replace_it)
     char *addresses[2] = {free_address(), free_address()};
     char *client = mem_printf("http://%s", addresses[0]);
     char *peer = mem_printf("http://%s", addresses[1]);
-    const char *make[] = {"/bin/cp", "-a", "--", cluster_data_dir(c, 0),
+    const char *make[] = {"/bin/cp", "-a",   "--", cluster_data_dir(c, 0),
                           copy,      nullptr};
     const char *argv[] = {
         pawld_path(), "--data-dir",         copy, "--listen-client-urls",
@@ -462,7 +462,8 @@ TEST(read_only_mount_is_not_reported_as_a_full_disk)
     disk_mount(disk, "200m");
     c = up(1, disk);
     cluster_kill(c, 0);
-    ck_assert_int_eq(mount(nullptr, disk, nullptr, MS_REMOUNT | MS_RDONLY, nullptr), 0);
+    ck_assert_int_eq(
+        mount(nullptr, disk, nullptr, MS_REMOUNT | MS_RDONLY, nullptr), 0);
     assert_rejects(c, (const char *[]){nullptr}, "Read-only file system");
     ck_assert(!cluster_log_has(c, 0, "disk space"));
     ck_assert_int_eq(mount(nullptr, disk, nullptr, MS_REMOUNT, nullptr), 0);
@@ -489,7 +490,8 @@ TEST(F7_file_that_sqlite_cannot_create_is_logged_with_the_cause)
              (int)(fs.f_files - fs.f_ffree));
     ck_assert_int_eq(mount(nullptr, disk, nullptr, MS_REMOUNT, text), 0);
     assert_rejects(c, (const char *[]){nullptr}, "state.db-shm: No space left");
-    ck_assert_int_eq(mount(nullptr, disk, nullptr, MS_REMOUNT, "nr_inodes=99"), 0);
+    ck_assert_int_eq(mount(nullptr, disk, nullptr, MS_REMOUNT, "nr_inodes=99"),
+                     0);
     cluster_start(c, 0);
     (void)cluster_leader(c);
     step_assert_value(c, 0, "key", 0, "kept");

@@ -55,7 +55,8 @@ static void execute(const char *file, const char *sql)
 
     ck_assert_int_eq(sqlite3_open_v2(file, &db, SQLITE_OPEN_READWRITE, nullptr),
                      SQLITE_OK);
-    ck_assert_int_eq(sqlite3_exec(db, sql, nullptr, nullptr, nullptr), SQLITE_OK);
+    ck_assert_int_eq(sqlite3_exec(db, sql, nullptr, nullptr, nullptr),
+                     SQLITE_OK);
     ck_assert_int_eq(sqlite3_changes(db), 1);
     ck_assert_int_eq(sqlite3_close(db), SQLITE_OK);
 }
@@ -275,7 +276,8 @@ TEST(J07_leftover_wal_counts_as_existing_data)
     char *wal = mem_printf("%s/state.db-wal", cluster_member_dir(c, 1));
     char *of_before = mem_printf("%s/state.db-wal", cluster_member_dir(c, 0));
     const char *leave[] = {"/bin/cp", "--", of_before, wal, nullptr};
-    const char *make[] = {"/bin/mkdir", "-p", cluster_member_dir(c, 1), nullptr};
+    const char *make[] = {"/bin/mkdir", "-p", cluster_member_dir(c, 1),
+                          nullptr};
     const char *clear[] = {"/bin/rm", "--", wal, nullptr};
     char *backup;
 

@@ -44,8 +44,9 @@ static sqlite3 *open_shell(struct cluster *c, const char *file)
 
 static void run_sql(sqlite3 *shell, const char *sql)
 {
-    ck_assert_msg(sqlite3_exec(shell, sql, nullptr, nullptr, nullptr) == SQLITE_OK, "%s",
-                  sqlite3_errmsg(shell));
+    ck_assert_msg(sqlite3_exec(shell, sql, nullptr, nullptr, nullptr) ==
+                      SQLITE_OK,
+                  "%s", sqlite3_errmsg(shell));
 }
 
 TEST(member_serves_while_its_state_file_is_locked)

@@ -141,7 +141,8 @@ static void start_readers(struct past *p, struct reader *readers)
         readers[i].member = i;
         readers[i].random = random_stream(i);
         ck_assert_int_eq(
-            pthread_create(&readers[i].thread, nullptr, read_on, &readers[i]), 0);
+            pthread_create(&readers[i].thread, nullptr, read_on, &readers[i]),
+            0);
     }
 }
 

@@ -87,7 +87,8 @@ TEST(node_killed_during_a_start_starts_again)
                                              1000000};
 
         cluster_start(r.cluster, 0);
-        nanosleep(&moment, nullptr); /* the time of the kill is the test's input */
+        nanosleep(&moment,
+                  nullptr); /* the time of the kill is the test's input */
         cluster_kill(r.cluster, 0);
     }
     cluster_start(r.cluster, 0);

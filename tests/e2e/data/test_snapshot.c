@@ -251,7 +251,8 @@ TEST(D4_D7_D9_receiver_killed_at_any_time_has_the_old_or_new_state, .runs = 3)
                                              1000000};
 
         cluster_start_with(c, follower, fast);
-        nanosleep(&moment, nullptr); /* the time of the kill is the test's input */
+        nanosleep(&moment,
+                  nullptr); /* the time of the kill is the test's input */
         cluster_kill(c, follower);
         if (step_count_in_log(c, follower, "installed a snapshot") > 0) {
             struct client *client =

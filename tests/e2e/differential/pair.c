@@ -126,7 +126,8 @@ struct exchange pair_call(struct pair *p, const char *path,
     struct call calls[BOTH];
 
     for (int i = 0; i < BOTH; i++) {
-        call_start(&calls[i], p->clients[i], path, request, response, nullptr, 0);
+        call_start(&calls[i], p->clients[i], path, request, response, nullptr,
+                   0);
     }
     for (int i = 0; i < BOTH; i++) {
         ck_assert(call_wait(&calls[i], CALL_MS + WAIT_TIMEOUT_MS));

@@ -158,8 +158,9 @@ static void empty_stores(struct run *r)
     revoke_all(r->pair->clients[PAWL]);
     revoke_all(r->pair->clients[ETCD]);
     align_revisions(r->pair);
-    step_succeeds(client_put(r->pair->clients[PAWL], "a", "", 0,
-                             nullptr)); /* so that the next request deletes some */
+    step_succeeds(
+        client_put(r->pair->clients[PAWL], "a", "", 0,
+                   nullptr)); /* so that the next request deletes some */
     step_succeeds(client_put(r->pair->clients[ETCD], "a", "", 0, nullptr));
     all.key = all.range_end = (ProtobufCBinaryData){1, zero};
     x = pair_call(r->pair, "/etcdserverpb.KV/DeleteRange", &all.base,

@@ -153,7 +153,7 @@ static bool wait_for_all(struct watches *w)
             if (side->call.rpc == nullptr || clock_ms() > end_ms) {
                 snprintf(side->problem, sizeof(side->problem),
                          side->call.rpc == nullptr ? "the stream has ended"
-                                                : "a response is missing");
+                                                   : "a response is missing");
                 return false;
             }
             client_turn(side->call.client, 100);

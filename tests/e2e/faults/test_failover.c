@@ -191,7 +191,8 @@ static struct stop stop_the_leader(struct cluster *c)
 
     ck_assert(cluster_status(c, leader, &before));
     for (size_t i = 0; i < 2; i++) {
-        ck_assert_int_eq(pthread_create(&threads[i], nullptr, write_on, &w[i]), 0);
+        ck_assert_int_eq(pthread_create(&threads[i], nullptr, write_on, &w[i]),
+                         0);
     }
     wait_for_both(w, "before the leader stops");
     cluster_stop(c, leader);

@@ -56,7 +56,7 @@ static bool some_member_writes(struct client **clients, const bool *asked,
     struct call calls[CLUSTER_MAX];
     bool ok = false;
 
-    put.key = (ProtobufCBinaryData){1, (uint8_t *)(uintptr_t) "k"};
+    put.key = (ProtobufCBinaryData){1, (uint8_t *)(uintptr_t)"k"};
     for (size_t i = 0; i < cluster_size(cluster); i++) {
         if (asked[i]) {
             client_set_timeout(clients[i], timeout_ms);
@@ -355,8 +355,8 @@ static void start_all(struct call *calls, struct client *client)
     Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
     Etcdserverpb__RangeRequest get = ETCDSERVERPB__RANGE_REQUEST__INIT;
 
-    put.key = get.key = (ProtobufCBinaryData){4, (uint8_t *)(uintptr_t) "half"};
-    put.value = (ProtobufCBinaryData){4, (uint8_t *)(uintptr_t) "lost"};
+    put.key = get.key = (ProtobufCBinaryData){4, (uint8_t *)(uintptr_t)"half"};
+    put.value = (ProtobufCBinaryData){4, (uint8_t *)(uintptr_t)"lost"};
     call_start(&calls[0], client, "/etcdserverpb.KV/Range", &get.base,
                &etcdserverpb__range_response__descriptor, nullptr, 0);
     call_start(&calls[1], client, "/etcdserverpb.KV/Put", &put.base,

@@ -89,7 +89,7 @@ static void ask(struct minority *m)
     Pawl__V1__CheckRequest check = PAWL__V1__CHECK_REQUEST__INIT;
 
     put.key = get.key = check.name =
-        (ProtobufCBinaryData){1, (uint8_t *)(uintptr_t) "k"};
+        (ProtobufCBinaryData){1, (uint8_t *)(uintptr_t)"k"};
     call_start(&m->calls[0], m->client, "/etcdserverpb.KV/Put", &put.base,
                &etcdserverpb__put_response__descriptor, nullptr, 0);
     call_start(&m->calls[1], m->client, "/etcdserverpb.KV/Range", &get.base,

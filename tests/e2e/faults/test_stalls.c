@@ -176,7 +176,7 @@ static void write_in_burst(size_t at, uint64_t burst_ms)
     struct call call;
 
     stall_all(true);
-    rq.key = (ProtobufCBinaryData){1, (uint8_t *)(uintptr_t) "k"};
+    rq.key = (ProtobufCBinaryData){1, (uint8_t *)(uintptr_t)"k"};
     call_start(&call, client, "/etcdserverpb.KV/Put", &rq.base,
                &etcdserverpb__put_response__descriptor, nullptr, 0);
     ck_assert(!call_wait(&call, burst_ms));

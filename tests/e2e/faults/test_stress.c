@@ -86,7 +86,8 @@ static struct pawl *open_handle(size_t client)
     return pawl_open(
         &(struct pawl_options){.endpoints = endpoints,
                                .user = token_ttl != nullptr ? user : nullptr,
-                               .password = token_ttl != nullptr ? "secret" : nullptr,
+                               .password =
+                                   token_ttl != nullptr ? "secret" : nullptr,
                                .call_timeout_ms = (uint32_t)WAIT_TIMEOUT_MS},
         nullptr);
 }
@@ -324,7 +325,8 @@ static void call(struct pawl *p, const char *method, const void *request)
 
 static void call_with(struct pawl *p, const char *method, char *a, char *b)
 {
-    ProtobufCMessage *request = ctl_request_new(method, (char *[]){a, b, nullptr});
+    ProtobufCMessage *request =
+        ctl_request_new(method, (char *[]){a, b, nullptr});
 
     call(p, method, request);
     free(request);

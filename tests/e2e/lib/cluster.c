@@ -128,7 +128,8 @@ static char *make_dir(void)
     const char *tmp = getenv("TMPDIR");
     char *dir = mem_printf("%s/pawl-e2e-XXXXXX", tmp != nullptr ? tmp : "/tmp");
 
-    ck_assert_msg(mkdtemp(dir) != nullptr, "mkdtemp %s: %s", dir, strerror(errno));
+    ck_assert_msg(mkdtemp(dir) != nullptr, "mkdtemp %s: %s", dir,
+                  strerror(errno));
     return dir;
 }
 
@@ -195,7 +196,8 @@ struct cluster *cluster_new(const struct cluster_config *config)
 
         m->name = mem_printf("m%zu", i + 1);
         m->data_dir = mem_printf(
-            "%s/%s", config->data_parent != nullptr ? config->data_parent : c->dir,
+            "%s/%s",
+            config->data_parent != nullptr ? config->data_parent : c->dir,
             m->name);
         m->member_dir = mem_printf("%s/member", m->data_dir);
         m->log = mem_printf("%s/%s.log", c->dir, m->name);
@@ -238,7 +240,8 @@ static void remove_tree(const char *dir)
 {
     const char *argv[] = {"/bin/rm", "-rf", "--", dir, nullptr};
 
-    (void)run_program(argv, WAIT_TIMEOUT_MS, nullptr, 0); /* errors are ignored */
+    (void)run_program(argv, WAIT_TIMEOUT_MS, nullptr,
+                      0); /* errors are ignored */
 }
 
 void cluster_free(struct cluster *c)
@@ -490,7 +493,7 @@ static pid_t spawn_member(struct cluster *c, size_t i, const char *const *argv,
     built_path(path, sizeof(path),
                m->clock != nullptr  ? "tests/e2e/preload/wallclock.so"
                : m->disk != nullptr ? "tests/e2e/preload/slowdisk.so"
-                                 : "tests/e2e/preload/quota.so");
+                                    : "tests/e2e/preload/quota.so");
     pid = fork();
     ck_assert_int_ge(pid, 0);
     if (pid == 0) {
@@ -520,7 +523,8 @@ void cluster_start(struct cluster *c, size_t i)
 {
     static const char *const none[] = {nullptr};
 
-    cluster_start_with(c, i, c->config.flags != nullptr ? c->config.flags : none);
+    cluster_start_with(c, i,
+                       c->config.flags != nullptr ? c->config.flags : none);
 }
 
 void cluster_start_with(struct cluster *c, size_t i, const char *const *flags)

@@ -42,7 +42,8 @@ void disk_enter_namespace(void)
         snprintf(map, sizeof(map), "0 %u 1", (unsigned)gid);
         write_file("/proc/self/gid_map", map);
     }
-    ck_assert_int_eq(mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr), 0);
+    ck_assert_int_eq(mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr),
+                     0);
 }
 
 static void mount_with(const char *dir, const char *size, unsigned long flags)

@@ -91,7 +91,8 @@ static void restore(struct cluster *c, size_t i, const char *file,
                           strrchr(cluster_dir(c), '/') + 1,
                           "--name",
                           name,
-                          initial_cluster != nullptr ? "--initial-cluster" : nullptr,
+                          initial_cluster != nullptr ? "--initial-cluster"
+                                                     : nullptr,
                           initial_cluster,
                           nullptr};
     char output[4096];
@@ -117,7 +118,8 @@ void member_restore_fails(struct cluster *c, size_t i, const char *file,
 
 void member_wipe(struct cluster *c, size_t i)
 {
-    const char *argv[] = {"/bin/rm", "-rf", "--", cluster_data_dir(c, i), nullptr};
+    const char *argv[] = {"/bin/rm", "-rf", "--", cluster_data_dir(c, i),
+                          nullptr};
 
     ck_assert_int_eq(run_program(argv, WAIT_TIMEOUT_MS, nullptr, 0), 0);
 }

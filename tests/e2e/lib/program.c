@@ -25,7 +25,8 @@ uint64_t program_seed(void)
     const char *given = getenv("SEED");
 
     if (seed == 0) {
-        seed = given != nullptr ? strtoull(given, nullptr, 0) : random_u64() >> 32;
+        seed =
+            given != nullptr ? strtoull(given, nullptr, 0) : random_u64() >> 32;
         seed |= 1; /* never 0 */
         printf("SEED=0x%" PRIx64 "\n", seed);
     }
@@ -121,8 +122,8 @@ int program_run(void (*setup)(void), void (*teardown)(void))
 
     setvbuf(stdout, nullptr, _IOLBF, 0);
     signal(SIGPIPE, SIG_IGN);
-    watched = mmap(nullptr, WATCHED_MAX * sizeof(*watched), PROT_READ | PROT_WRITE,
-                   MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    watched = mmap(nullptr, WATCHED_MAX * sizeof(*watched),
+                   PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     ASSERT(watched != MAP_FAILED);
     (void)program_seed(); /* printed before anything happens */
     status = suite_run(setup, teardown);

@@ -36,8 +36,8 @@ static void setup(void)
     if (!HAS_ADDRESS_SANITIZER) {
         ck_assert(prlimit(cluster_pid(cluster, 0), RLIMIT_CPU, &cpu, nullptr) ==
                   0);
-        ck_assert(prlimit(cluster_pid(cluster, 0), RLIMIT_DATA, &data, nullptr) ==
-                  0);
+        ck_assert(
+            prlimit(cluster_pid(cluster, 0), RLIMIT_DATA, &data, nullptr) == 0);
     }
     client = step_connect(cluster, 0);
     memset(large, '/', LARGE_BYTES);
@@ -94,7 +94,8 @@ TEST(many_gets_of_a_large_value_are_stopped_at_the_limit)
     op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE;
     op.request_range = &get;
     a = call_many_times(&op);
-    ck_assert_msg(strstr(a.text, "the response needs") != nullptr, "%s", a.text);
+    ck_assert_msg(strstr(a.text, "the response needs") != nullptr, "%s",
+                  a.text);
 }
 
 TEST(read_that_compares_many_keys_goes_through_the_log)

@@ -174,8 +174,8 @@ static void connection_iteration(struct connection *c)
 static struct rpc_call *work_start(struct rpc_channel *channel, struct work *w,
                                    const ProtobufCMessage *rq)
 {
-    struct rpc_call *call =
-        rpc_call_start(channel, w->path, w->response, nullptr, 0, 0, &events, w);
+    struct rpc_call *call = rpc_call_start(channel, w->path, w->response,
+                                           nullptr, 0, 0, &events, w);
 
     rpc_call_send(call, rq);
     return call;

@@ -244,7 +244,8 @@ TEST(I7_waiter_with_an_expired_lease_fails_and_leaves_the_queue)
         step_succeeds(client_lease_grant(clients[1], 6, 1));
         start_waiting(&call, clients[1], 6, 0);
         ck_assert(call_wait(&call, WAIT_TIMEOUT_MS));
-    } while (strstr(call.answer.text, status_text(ST_LEASE_NOT_FOUND)) != nullptr);
+    } while (strstr(call.answer.text, status_text(ST_LEASE_NOT_FOUND)) !=
+             nullptr);
     assert_failed(&call.answer, ST_LOCK_LOST);
     wait_for_waiters(0);
     ck_assert(release(clients[0], &holder));
@@ -304,7 +305,7 @@ TEST(fence_without_key_or_token_is_rejected)
         {"pawl-fence-token", {(const uint8_t *)"12", 2}},
     };
 
-    rq.key = (ProtobufCBinaryData){1, (uint8_t *)(uintptr_t) "k"};
+    rq.key = (ProtobufCBinaryData){1, (uint8_t *)(uintptr_t)"k"};
     for (size_t i = 0; i < 2; i++) {
         struct call call;
 

@@ -14,7 +14,8 @@
 #include "tests/e2e/lib/steps.h"
 
 static const char heartbeat_ms[] = "30", election_ms[] = "300";
-static const char *const flags[] = {"--snapshot-catchup-entries", "50", nullptr};
+static const char *const flags[] = {"--snapshot-catchup-entries", "50",
+                                    nullptr};
 
 #define VALUE_BYTES ((size_t)8 << 10)
 #define KEYS 400
@@ -252,7 +253,8 @@ TEST(F06_initial_member_wiped_after_its_first_start_rejoins, .runs = 6)
     if (_i < 2) {
         struct timespec moment = {.tv_nsec = (long)moment_ms * 1000000};
 
-        nanosleep(&moment, nullptr); /* the time of the wipe is the test's input */
+        nanosleep(&moment,
+                  nullptr); /* the time of the wipe is the test's input */
     }
     n = _i < 2 ? 0 : put_for(c, moment_ms);
     (void)cluster_status(c, victim, &s); /* 0 if it does not answer yet */

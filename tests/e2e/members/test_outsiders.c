@@ -100,7 +100,8 @@ static struct result send_request(const char *address, struct tls *tls,
                               : &pawl__peer__v1__hello__descriptor,
                           nullptr, 0, WAIT_TIMEOUT_MS, &events, &r);
     rpc_call_send(call, m);
-    if (strstr(path, "Identify") != nullptr || strstr(path, "Fetch") != nullptr) {
+    if (strstr(path, "Identify") != nullptr ||
+        strstr(path, "Fetch") != nullptr) {
         rpc_call_half_close(call);
     }
     while (!r.is_over && !r.answered) {
@@ -154,8 +155,9 @@ static void impersonate(const char *address, const struct ids *ids,
     assert_rejected(
         send_request(address, own_key, PEER "Snapshot", &chunk.base), expected);
     /* In clear text, nothing is read. */
-    ck_assert_int_eq(send_request(address, nullptr, PEER "Raft", &batch.base).code,
-                     GRPC_UNAVAILABLE);
+    ck_assert_int_eq(
+        send_request(address, nullptr, PEER "Raft", &batch.base).code,
+        GRPC_UNAVAILABLE);
 }
 
 /* The attacker reports that a member lost its data, to take its place. */

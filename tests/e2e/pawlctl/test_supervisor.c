@@ -182,8 +182,9 @@ static pid_t fork_as_init(void)
                  (geteuid() != 0 ? CLONE_NEWUSER : 0);
     pid_t pid = (pid_t)syscall(SYS_clone, flags, 0L, 0L, 0L, 0L);
 
-    if (pid == 0 && (mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr) != 0 ||
-                     mount("proc", "/proc", "proc", 0, nullptr) != 0)) {
+    if (pid == 0 &&
+        (mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr) != 0 ||
+         mount("proc", "/proc", "proc", 0, nullptr) != 0)) {
         perror("mount");
         _exit(99);
     }
@@ -370,7 +371,8 @@ static int use_terminal(void)
 {
     int keyboard;
 
-    ck_assert_int_eq(openpty(&keyboard, &ctl_terminal, nullptr, nullptr, nullptr), 0);
+    ck_assert_int_eq(
+        openpty(&keyboard, &ctl_terminal, nullptr, nullptr, nullptr), 0);
     ck_assert_int_eq(fcntl(keyboard, F_SETFD, FD_CLOEXEC), 0);
     return keyboard;
 }
@@ -398,7 +400,8 @@ static void assert_waits_for_worker(bool has_lock, int code)
     await_reaped(&command);
     kill(ctl, SIGWINCH);
     assert_gets(&worker, SIGWINCH);
-    ck_assert_msg(check_lock(nullptr) == has_lock, "%s: released too early", row);
+    ck_assert_msg(check_lock(nullptr) == has_lock, "%s: released too early",
+                  row);
     close(worker.fd);
     assert_ctl_ends_with(code);
     ck_assert_msg(!check_lock(nullptr), "%s: the lock stays", row);

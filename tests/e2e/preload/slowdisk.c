@@ -26,7 +26,8 @@ __attribute__((constructor)) static void attach(void)
     if (fd < 0) {
         abort();
     }
-    disk = mmap(nullptr, sizeof(*disk), PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+    disk =
+        mmap(nullptr, sizeof(*disk), PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
     close(fd);
     if (disk == MAP_FAILED) {
         abort();

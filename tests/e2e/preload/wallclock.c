@@ -23,8 +23,8 @@ __attribute__((constructor)) static void attach(void)
     if (fd < 0) {
         abort();
     }
-    clock_ =
-        mmap(nullptr, sizeof(*clock_), PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+    clock_ = mmap(nullptr, sizeof(*clock_), PROT_READ | PROT_WRITE, MAP_SHARED,
+                  fd, 0);
     close(fd);
     if (clock_ == MAP_FAILED) {
         abort();

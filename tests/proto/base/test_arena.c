@@ -115,7 +115,7 @@ TEST(messages_are_unpacked_into_the_arena)
     uint8_t packed[64];
     size_t size;
 
-    put.key.data = (uint8_t *)(uintptr_t) "key";
+    put.key.data = (uint8_t *)(uintptr_t)"key";
     put.key.len = 3;
     put.lease = -1;
     size = protobuf_c_message_pack(&put.base, packed);

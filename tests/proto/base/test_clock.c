@@ -37,7 +37,8 @@ static void start_waiter(int timeout_ms)
     static int argument;
 
     argument = timeout_ms;
-    ck_assert_int_eq(pthread_create(&waiter, nullptr, wait_for_end, &argument), 0);
+    ck_assert_int_eq(pthread_create(&waiter, nullptr, wait_for_end, &argument),
+                     0);
 }
 
 static void end_waiter(void)

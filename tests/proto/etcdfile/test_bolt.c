@@ -123,7 +123,7 @@ TEST(key_that_is_out_of_order_is_not_written)
 
 /* The file of four values of 16,000 bytes has these pages. */
 enum { LEAF = 2, LAST_LEAF = 11, BRANCH = 19, ROOT = 20 };
-#define AT(page, offset) ((page)*BOLT_PAGE_BYTES + (offset))
+#define AT(page, offset) ((page) * BOLT_PAGE_BYTES + (offset))
 
 static const struct {
     size_t offset;

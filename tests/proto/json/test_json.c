@@ -55,7 +55,8 @@ static const struct {
     const char *in, *out; /* out NULL: equal to in */
 } rows[] = {
     {RANGE, "{}", nullptr},
-    {RANGE, "{\"key\":\"Zm9v\",\"range_end\":\"Zm9w\",\"limit\":\"5\"}", nullptr},
+    {RANGE, "{\"key\":\"Zm9v\",\"range_end\":\"Zm9w\",\"limit\":\"5\"}",
+     nullptr},
     /* names of both forms */
     {RANGE, "{\"rangeEnd\":\"AA==\",\"minModRevision\":3}",
      "{\"range_end\":\"AA==\",\"min_mod_revision\":\"3\"}"},

@@ -250,7 +250,8 @@ int32_t raw_request(struct raw *raw, const char *const *headers,
                              strlen(value), 0};
     }
     id = nghttp2_submit_request(raw->session, nullptr, nv, n,
-                                body == nullptr && end ? nullptr : &provider, nullptr);
+                                body == nullptr && end ? nullptr : &provider,
+                                nullptr);
     ck_assert_int_gt(id, 0);
     s = raw_stream(raw, id);
     buffer_append(&s->body, body, size);

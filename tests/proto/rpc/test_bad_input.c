@@ -43,8 +43,8 @@ static void teardown(void)
 
 static bool input_has(const char *text)
 {
-    return raw.input.size > 0 &&
-           memmem(raw.input.data, raw.input.size, text, strlen(text)) != nullptr;
+    return raw.input.size > 0 && memmem(raw.input.data, raw.input.size, text,
+                                        strlen(text)) != nullptr;
 }
 
 static size_t connections_now(void)
@@ -61,10 +61,7 @@ static const struct {
     const char *data;
     size_t size;
 } garbage[] = {
-#define ROW(s)                                                                 \
-    {                                                                          \
-        s, sizeof(s) - 1                                                       \
-    }
+#define ROW(s) {s, sizeof(s) - 1}
     ROW("\0\0\0\0\0\0\0\0"),
     ROW("hello world\r\n"),
     ROW("\xff"),

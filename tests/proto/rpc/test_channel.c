@@ -282,10 +282,7 @@ static const struct {
     const char *text;
     size_t size;
 } other_protocols[] = {
-#define ROW(s)                                                                 \
-    {                                                                          \
-        s, sizeof(s) - 1                                                       \
-    }
+#define ROW(s) {s, sizeof(s) - 1}
     ROW("HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\n\r\n"),
     ROW("SSH-2.0-OpenSSH_9.2\r\n"),
     ROW("\x15\x03\x01\x00\x02\x02\x16\0\0\0"), /* a TLS alert */

@@ -87,8 +87,8 @@ TEST(address_with_most_connections_is_evicted_first, .runs = ARRAY_LENGTH(rows))
     if (rows[_i].chosen == -2) {
         ck_assert_ptr_nonnull(chosen);
     } else {
-        ck_assert_ptr_eq(chosen,
-                         rows[_i].chosen < 0 ? nullptr : &links[rows[_i].chosen]);
+        ck_assert_ptr_eq(chosen, rows[_i].chosen < 0 ? nullptr
+                                                     : &links[rows[_i].chosen]);
     }
     ck_assert_int_eq(own, rows[_i].own);
 }

@@ -152,7 +152,8 @@ TEST(late_response_is_kept_for_other_channels)
     ck_assert_ptr_nonnull(strstr(r.text, "DNS"));
     connect_again();
     resolver = WORKS;
-    world_until(&w, dns_cache_find(rpc_loop_dns_cache(w.loop), name) != nullptr);
+    world_until(&w,
+                dns_cache_find(rpc_loop_dns_cache(w.loop), name) != nullptr);
     resolver = HANGS;
     ck_assert_int_eq(echo(), GRPC_OK);
 }

@@ -129,7 +129,8 @@ static void write_text(const char *text)
 static bool received(const char *text)
 {
     return raw.input.size >= strlen(text) &&
-           memmem(raw.input.data, raw.input.size, text, strlen(text)) != nullptr;
+           memmem(raw.input.data, raw.input.size, text, strlen(text)) !=
+               nullptr;
 }
 
 /* ---- one request --------------------------------------------------------- */

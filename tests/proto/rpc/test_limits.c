@@ -184,7 +184,8 @@ static int ask_and_stop_reading(struct raw *r, size_t bytes)
         rpc_call_reply(w.held, &rs.base);
     }
     raw_until(r, s->data.size == 65535 || s->closed);
-    ck_assert(s->grpc_status <= 0 || strstr(s->message, " 127.0.0.") != nullptr);
+    ck_assert(s->grpc_status <= 0 ||
+              strstr(s->message, " 127.0.0.") != nullptr);
     return s->grpc_status;
 }
 

@@ -294,8 +294,8 @@ struct rpc_call *world_call(struct world *w, struct result *r, const char *path,
                             uint64_t timeout_ms)
 {
     r->call = rpc_call_start(w->channel, path,
-                             &etcdserverpb__range_response__descriptor, nullptr, 0,
-                             timeout_ms, &world_events, r);
+                             &etcdserverpb__range_response__descriptor, nullptr,
+                             0, timeout_ms, &world_events, r);
     return r->call;
 }
 

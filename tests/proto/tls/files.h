@@ -43,7 +43,8 @@ static inline struct tls *new_tls(const struct tls_config *config)
 static inline char *write_bytes(const void *data, size_t size)
 {
     const char *tmp = getenv("TMPDIR");
-    char *name = mem_printf("%s/test-tls-XXXXXX", tmp != nullptr ? tmp : "/tmp");
+    char *name =
+        mem_printf("%s/test-tls-XXXXXX", tmp != nullptr ? tmp : "/tmp");
     int fd = mkstemp(name);
 
     ck_assert_int_ge(fd, 0);

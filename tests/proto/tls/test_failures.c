@@ -109,7 +109,8 @@ TEST(failed_allocation_gives_an_error_and_skips_no_check,
             &(struct tls_config){.check = TLS_CHECK_CA, .ca = cert.certificate},
             &error);
         ck_assert((client == nullptr) == (error != nullptr));
-        is_open = client != nullptr && handshake(client, server, hosts[_i].host);
+        is_open =
+            client != nullptr && handshake(client, server, hosts[_i].host);
         is_client_running = false;
         ck_assert_msg(!is_open || hosts[_i].is_accepted,
                       "accepted after allocation %ld has failed", n);

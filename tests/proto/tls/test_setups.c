@@ -35,10 +35,7 @@ static const struct spec authorities[] = {
     {'K', 'K', 'I', 'e', CA, VALID},
 };
 
-#define LEAF(issuer, extensions)                                               \
-    {                                                                          \
-        'L', 'L', issuer, 'e', extensions, VALID                               \
-    }
+#define LEAF(issuer, extensions) {'L', 'L', issuer, 'e', extensions, VALID}
 
 /* L is the certificate of the server, and then that of the client. */
 static const struct setup {
@@ -189,8 +186,10 @@ static void create(const struct spec *s)
     X509_set_subject_name(x, subject);
     X509_NAME_free(subject);
     X509_set_issuer_name(x, X509_get_subject_name(issuer));
-    X509_time_adj_ex(X509_getm_notBefore(x), days[s->validity].from, 0, nullptr);
-    X509_time_adj_ex(X509_getm_notAfter(x), days[s->validity].until, 0, nullptr);
+    X509_time_adj_ex(X509_getm_notBefore(x), days[s->validity].from, 0,
+                     nullptr);
+    X509_time_adj_ex(X509_getm_notAfter(x), days[s->validity].until, 0,
+                     nullptr);
     if (s->extensions != nullptr) {
         add_extensions(x, issuer, s->extensions);
     }
@@ -229,9 +228,10 @@ static char *pem_of(const char *ids, EVP_PKEY *key)
     if (key != nullptr && EVP_PKEY_is_a(key, "EC")) {
         PEM_write_bio_Parameters(out, key);
     }
-    if (key != nullptr &&
-        !PEM_write_bio_PrivateKey_traditional(out, key, nullptr, nullptr, 0, 0, 0)) {
-        PEM_write_bio_PrivateKey(out, key, nullptr, nullptr, 0, nullptr, nullptr);
+    if (key != nullptr && !PEM_write_bio_PrivateKey_traditional(
+                              out, key, nullptr, nullptr, 0, 0, 0)) {
+        PEM_write_bio_PrivateKey(out, key, nullptr, nullptr, 0, nullptr,
+                                 nullptr);
     }
     for (; *ids != '\0'; ids++) {
         BIO_puts(out, "a comment\n");

@@ -277,8 +277,8 @@ static char *try_client(struct tls *server, const struct cert *client)
     char *error;
 
     run_handshake(&p, server, c, "any");
-    error =
-        tls_error(p.server) != nullptr ? mem_strdup(tls_error(p.server)) : nullptr;
+    error = tls_error(p.server) != nullptr ? mem_strdup(tls_error(p.server))
+                                           : nullptr;
     ck_assert_int_eq(is_up(p.server), error == nullptr);
     ck_assert_int_eq(is_up(p.client), error == nullptr);
     pair_release(&p);

@@ -169,7 +169,8 @@ TEST(entries_of_a_transaction_share_rows,
         size_t size = mixtures[_i].sizes[i % 3];
 
         entries[i] = (struct raft_entry){
-            i + 1, 1, RAFT_ENTRY_COMMAND, size, size > 0 ? data + i : nullptr, 0};
+            i + 1, 1, RAFT_ENTRY_COMMAND, size, size > 0 ? data + i : nullptr,
+            0};
     }
     open_ok();
     write_ok(&b, 1);

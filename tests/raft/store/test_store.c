@@ -859,8 +859,8 @@ TEST(F2_salvage_of_a_file_with_a_corrupt_schema_finds_nothing)
     ck_assert_int_eq(raft_store_checkpoint(store, true), RAFT_STORE_OK);
     close_store();
     f = fopen(path, "r+b");
-    ck_assert(f != nullptr && fseek(f, 47, SEEK_SET) == 0 && fputc(68, f) == 68 &&
-              fclose(f) == 0);
+    ck_assert(f != nullptr && fseek(f, 47, SEEK_SET) == 0 &&
+              fputc(68, f) == 68 && fclose(f) == 0);
     ck_assert_int_eq(open_as(1, 2, false), RAFT_STORE_CORRUPT);
     salvage_ok(false);
     ck_assert(!salvage.has_end);

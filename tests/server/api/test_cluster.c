@@ -99,7 +99,8 @@ static bool is_listed_as(const struct member *self)
     struct call x;
 
     users_call(&x, ETCD "List",
-               auth_is_enabled(applier_auth(one_node.applier)) ? "root" : nullptr,
+               auth_is_enabled(applier_auth(one_node.applier)) ? "root"
+                                                               : nullptr,
                "{}");
     m = ((const Etcdserverpb__MemberListResponse *)x.message)->members[0];
     return strcmp(m->name, self->name) == 0 &&

@@ -39,7 +39,7 @@ static void start_with(struct call *c, const char *metadata, const char *method,
                        const char *request)
 {
     call_metadata[0] = metadata;
-    call_metadata[1] = metadata == nullptr                     ? nullptr
+    call_metadata[1] = metadata == nullptr                  ? nullptr
                        : strcmp(metadata, "hasleader") == 0 ? "true"
                                                             : "100";
     users_start(c, method, nullptr, request);

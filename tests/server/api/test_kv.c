@@ -189,7 +189,8 @@ TEST(J06_a_response_stops_at_the_share_of_its_connection)
     memory->peak = 0;
     call_start(&q, KV "Range", &rq.base);
     ck_assert_int_eq(call_wait(&q), GRPC_RESOURCE_EXHAUSTED);
-    ck_assert_msg(strstr(q.text, "the response needs") != nullptr, "%s", q.text);
+    ck_assert_msg(strstr(q.text, "the response needs") != nullptr, "%s",
+                  q.text);
     ck_assert_uint_gt(memory->peak, 1 << 20);
     ck_assert_uint_lt(memory->peak, 3 << 20);
 }
@@ -714,7 +715,8 @@ TEST(RST1_unsupported_options_are_rejected_as_in_etcd)
         rq.min_mod_revision = rows[i].min_mod;
         start_stream(&q, &rq);
         one_node_until(q.call.closed);
-        ck_assert_str_eq(q.call.text, rows[i].text != nullptr ? rows[i].text : "");
+        ck_assert_str_eq(q.call.text,
+                         rows[i].text != nullptr ? rows[i].text : "");
         ck_assert_int_eq(q.call.n_messages, rows[i].text == nullptr); /* RST3 */
         buffer_release(&q.packed);
     }

@@ -31,9 +31,12 @@ static const struct {
     const char *method, *exact;
     int64_t asked_s, granted_s;
 } grants[] = {
-    {LEASE "LeaseGrant", nullptr, 1, 2},   {LEASE "LeaseGrant", "false", 1, 2},
-    {LEASE "LeaseGrant", "true", 1, 1}, {LEASE "LeaseGrant", "true", -5, 1},
-    {LEASE "LeaseGrant", "true", 7, 7}, {"/pawl.v1.Session/Open", "true", 1, 2},
+    {LEASE "LeaseGrant", nullptr, 1, 2},
+    {LEASE "LeaseGrant", "false", 1, 2},
+    {LEASE "LeaseGrant", "true", 1, 1},
+    {LEASE "LeaseGrant", "true", -5, 1},
+    {LEASE "LeaseGrant", "true", 7, 7},
+    {"/pawl.v1.Session/Open", "true", 1, 2},
 };
 
 TEST(LEA2_ttl_is_raised_to_the_minimum_unless_it_must_be_exact,
@@ -574,7 +577,8 @@ TEST(I8_change_of_the_members_cannot_be_fenced)
 static void call_fenced(void *context, const struct rpc_method *m,
                         const struct rpc_method_stats *stats)
 {
-    ProtobufCMessage *rq = protobuf_c_message_unpack(m->request, nullptr, 0, nullptr);
+    ProtobufCMessage *rq =
+        protobuf_c_message_unpack(m->request, nullptr, 0, nullptr);
     struct call r;
 
     (void)context;

@@ -307,10 +307,10 @@ TEST(WAT4_WAT5_empty_range_is_rejected_and_empty_key_and_open_end_are_accepted)
                    .base = PROTOBUF_C_MESSAGE_INIT(
                        &etcdserverpb__watch_create_request__descriptor),
                    .key = text_bytes("b"),
-                   .range_end = {1, (uint8_t *)(uintptr_t) ""},
+                   .range_end = {1, (uint8_t *)(uintptr_t)""},
                });
     create(&s, ETCD_MESSAGE(WatchCreateRequest, watch_create_request,
-                            .range_end = {2, (uint8_t *)(uintptr_t) "\0z"}));
+                            .range_end = {2, (uint8_t *)(uintptr_t)"\0z"}));
     expect(&s, "1 created @1\n2 created @1\n"); /* only 1 has no end */
     one_node_put("a", "x", 0);
     one_node_put("b", "x", 0);

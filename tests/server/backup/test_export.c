@@ -35,8 +35,9 @@ static void write_state(struct state_machine *m)
     for (size_t i = 0; i < ARRAY_LENGTH(more); i++) {
         (void)changeset_append(c, &more[i], c->index);
     }
-    ck_assert_int_eq(statedb_open(path, nullptr, 1, 1, &db, error, sizeof(error)),
-                     STATEDB_OK);
+    ck_assert_int_eq(
+        statedb_open(path, nullptr, 1, 1, &db, error, sizeof(error)),
+        STATEDB_OK);
     ck_assert_int_eq(statedb_write(db, &c, 1), STATEDB_OK);
     statedb_close(db);
     changeset_free(c);
@@ -85,7 +86,8 @@ static void run_sql(const char *sql)
     sqlite3 *db;
 
     ck_assert_int_eq(sqlite3_open(path, &db), SQLITE_OK);
-    ck_assert_int_eq(sqlite3_exec(db, sql, nullptr, nullptr, nullptr), SQLITE_OK);
+    ck_assert_int_eq(sqlite3_exec(db, sql, nullptr, nullptr, nullptr),
+                     SQLITE_OK);
     ck_assert_int_gt(sqlite3_changes(db), 0);
     ck_assert_int_eq(sqlite3_close(db), SQLITE_OK);
 }

@@ -180,8 +180,8 @@ static struct statedb *open_db(const char *name)
     struct statedb *db;
     char error[512];
 
-    ASSERT(statedb_open(path_of(name), nullptr, 1, 1, &db, error, sizeof(error)) ==
-           STATEDB_OK);
+    ASSERT(statedb_open(path_of(name), nullptr, 1, 1, &db, error,
+                        sizeof(error)) == STATEDB_OK);
     return db;
 }
 
@@ -219,7 +219,8 @@ static bool save_backup(const char *from, const char *to)
     uint8_t *file = mem_alloc(size + ETCDFILE_HASH_BYTES, 1);
 
     ok = ok && export_read(e, file, size) == STATEDB_OK &&
-         EVP_Digest(file, size, file + size, nullptr, EVP_sha256(), nullptr) == 1 &&
+         EVP_Digest(file, size, file + size, nullptr, EVP_sha256(), nullptr) ==
+             1 &&
          files_replace(path_of(to), (char *)file, size + ETCDFILE_HASH_BYTES) ==
              0;
     free(file);

@@ -482,10 +482,7 @@ TEST(newer_or_invalid_file_is_rejected)
     }
 }
 
-#define BYTES(text)                                                            \
-    {                                                                          \
-        (const uint8_t *)(text), sizeof(text) - 1                              \
-    }
+#define BYTES(text) {(const uint8_t *)(text), sizeof(text) - 1}
 #define NUMBER(last_byte) "\0\0\0\0\0\0\0" last_byte
 #define NEGATIVE "\377\0\0\0\0\0\0\0"
 

@@ -38,8 +38,8 @@ static void write_with_sqlite(void)
     sqlite3 *db;
 
     ASSERT(sqlite3_open(path, &db) == SQLITE_OK);
-    ASSERT(sqlite3_exec(db, "PRAGMA user_version = 1", nullptr, nullptr, nullptr) ==
-           SQLITE_OK);
+    ASSERT(sqlite3_exec(db, "PRAGMA user_version = 1", nullptr, nullptr,
+                        nullptr) == SQLITE_OK);
     sqlite3_close(db);
 }
 

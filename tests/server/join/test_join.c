@@ -142,8 +142,8 @@ static void prepare(raft_id self)
                                   .n_initial_members = 3,
                                   .self = initial_members[self - 1]};
     memset(config.self.peer_key, OWN_KEY, PEER_KEY_BYTES);
-    (void)bootstrap_make(&entries, &config.self, 1,
-                         (struct cluster_identity){}, 0);
+    (void)bootstrap_make(&entries, &config.self, 1, (struct cluster_identity){},
+                         0);
 }
 
 static void setup(void)

@@ -50,8 +50,8 @@ static void start(void)
     char path[300], error[300];
 
     snprintf(path, sizeof(path), "%s/state.db", suite_directory());
-    ck_assert_msg(statedb_open(path, nullptr, 1, 2, &db, error, sizeof(error)) ==
-                      STATEDB_OK,
+    ck_assert_msg(statedb_open(path, nullptr, 1, 2, &db, error,
+                               sizeof(error)) == STATEDB_OK,
                   "%s", error);
     state_machine_init(&m, fetch, nullptr);
     m.work_max = 3;

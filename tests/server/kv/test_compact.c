@@ -23,8 +23,8 @@ static void open_db(void)
     char path[300], error[300];
 
     snprintf(path, sizeof(path), "%s/state.db", suite_directory());
-    ck_assert_msg(statedb_open(path, nullptr, 1, 2, &db, error, sizeof(error)) ==
-                      STATEDB_OK,
+    ck_assert_msg(statedb_open(path, nullptr, 1, 2, &db, error,
+                               sizeof(error)) == STATEDB_OK,
                   "%s", error);
 }
 
@@ -149,7 +149,7 @@ static void put(const char *key, const char *value)
     state_machine_put(&m, key, value, 0);
 }
 
-static void delete (const char *key, const char *range_end)
+static void delete(const char *key, const char *range_end)
 {
     state_machine_delete(&all, key, range_end);
     state_machine_delete(&m, key, range_end);
@@ -185,11 +185,11 @@ TEST(CMP2_later_revisions_read_as_before, .runs = 8)
         snprintf(end, sizeof(end), "k/%02u", (unsigned)(k + rng_below(&g, 9)));
         switch (rng_below(&g, 16)) {
         case 0:
-            delete (key, end);
+            delete(key, end);
             break;
         case 1:
         case 2:
-            delete (key, nullptr);
+            delete(key, nullptr);
             break;
         case 3:
             /* Both state machines count the compaction as an entry. */
@@ -227,11 +227,11 @@ TEST(CMP2_later_revisions_read_as_before, .runs = 8)
 TEST(CMP2_all_changes_that_no_revision_needs_are_removed)
 {
     put("a", "1");
-    put("a", "2");      /* 3: stays, it can be read until 6 */
-    put("b", "1");      /* 4 */
-    delete ("b", nullptr); /* 5 */
-    put("a", "3");      /* 6 */
-    put("a", "4");      /* 7 */
+    put("a", "2");        /* 3: stays, it can be read until 6 */
+    put("b", "1");        /* 4 */
+    delete("b", nullptr); /* 5 */
+    put("a", "3");        /* 6 */
+    put("a", "4");        /* 7 */
     save();
     ck_assert_int_eq(count_rows(), 6);
     ck_assert_int_eq(state_machine_compact(&m, 6), ST_OK);
@@ -245,9 +245,9 @@ TEST(CMP2_all_changes_that_no_revision_needs_are_removed)
 /* A watch that starts at the compacted revision must receive the delete. */
 TEST(CMP3_delete_at_the_compacted_revision_is_kept)
 {
-    put("a", "1");      /* 2 */
-    put("b", "1");      /* 3 */
-    delete ("a", nullptr); /* 4 */
+    put("a", "1");        /* 2 */
+    put("b", "1");        /* 3 */
+    delete("a", nullptr); /* 4 */
     ck_assert_int_eq(state_machine_compact(&m, 4), ST_OK);
     finish();
     ck_assert_int_eq(count_rows(), 2);
@@ -266,11 +266,11 @@ static uint64_t quota_usage(uint64_t bytes)
 
 TEST(kept_deletes_count_for_a_quota_only_if_a_compaction_can_remove_them)
 {
-    put("a", "1");      /* 2 */
-    put("b", "1");      /* 3 */
-    delete ("a", nullptr); /* 4 */
-    put("a", "2");      /* 5 */
-    delete ("b", nullptr); /* 6 */
+    put("a", "1");        /* 2 */
+    put("b", "1");        /* 3 */
+    delete("a", nullptr); /* 4 */
+    put("a", "2");        /* 5 */
+    delete("b", nullptr); /* 6 */
     ck_assert_uint_eq(quota_usage(1000), 1000);
     ck_assert_int_eq(state_machine_compact(&m, 6), ST_OK);
     finish();
@@ -297,7 +297,7 @@ TEST(kept_deletes_of_any_size_leave_the_disk_quota_free,
     for (int i = 0; i < 300; i++) {
         put(arena_printf(&m.arena, "%0*d", key_sizes[_i], i), "1");
     }
-    delete ("0", "1");
+    delete("0", "1");
     ck_assert_int_eq(state_machine_compact(&m, 302), ST_OK);
     finish();
     ck_assert_int_eq(count_rows(), 300);
@@ -402,7 +402,8 @@ TEST(counted_memory_is_within_a_tenth_of_the_heap_and_is_released,
     }
     m.work_max = SIZE_MAX;
     ck_assert_int_eq(state_machine_delete(&m, "key/", "key0"), ST_OK);
-    state_machine_put(&m, "other", nullptr, 0); /* the delete is not the newest */
+    state_machine_put(&m, "other", nullptr,
+                      0); /* the delete is not the newest */
     ck_assert_int_eq(state_machine_compact(&m, state_machine_revision(&m)),
                      ST_OK);
     while (applier_work(m.applier, 10000) || !applier_is_compacted(m.applier)) {

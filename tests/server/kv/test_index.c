@@ -312,7 +312,8 @@ TEST(search_among_items_of_one_revision_visits_few_leaves)
         insert(i, true);
     }
     n_asked = 0;
-    ck_assert_ptr_eq(index_oldest(ix, key_of(100), nullptr), &elements[100].item);
+    ck_assert_ptr_eq(index_oldest(ix, key_of(100), nullptr),
+                     &elements[100].item);
     ck_assert_uint_le(n_asked, 64 * 4);
     elements[2000].created = -1; /* the search visits its leaf first */
     index_touch(ix, &elements[2000].item, now);

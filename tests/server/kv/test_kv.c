@@ -1159,8 +1159,8 @@ TEST(history_of_a_key_shrinks_and_grows_again, .runs = 3)
         ck_assert_int_eq((int64_t)compact(last - kept, step),
                          kept == 1 ? 18 : 16);
         for (int64_t revision = last - kept; revision <= last; revision++) {
-            ck_assert_int_eq(strtol(value_of(get_at("a", revision)), nullptr, 10),
-                             revision);
+            ck_assert_int_eq(
+                strtol(value_of(get_at("a", revision)), nullptr, 10), revision);
         }
     }
     erase("a", "");

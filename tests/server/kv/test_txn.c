@@ -471,8 +471,9 @@ TEST(TXN6_nested_comparisons_see_the_state_before_the_transaction)
 
     check_response(new_txn(WHEN(), DO(put("a", "1"), nested(is_there)), DO()),
                    "yes; put@2; [no] @2");
-    check_response(new_txn(WHEN(), DO(del("a", nullptr), nested(is_there)), DO()),
-                   "yes; del@3 a=1; [yes; get@3] @3");
+    check_response(
+        new_txn(WHEN(), DO(del("a", nullptr), nested(is_there)), DO()),
+        "yes; del@3 a=1; [yes; get@3] @3");
 }
 
 TEST(TXN7_operation_sees_the_effects_of_earlier_operations)
@@ -660,10 +661,11 @@ TEST(TXN12_future_revision_fails_the_whole_transaction)
     check_rejected(
         new_txn(WHEN(), DO(put("a", "2"), get_range("a", nullptr, 3)), DO()),
         ST_FUTURE_REVISION);
-    check_rejected(new_txn(WHEN(),
-                           DO(put("a", "2"), in(get_range("a", nullptr, 3), nullptr)),
-                           DO()),
-                   ST_FUTURE_REVISION);
+    check_rejected(
+        new_txn(WHEN(),
+                DO(put("a", "2"), in(get_range("a", nullptr, 3), nullptr)),
+                DO()),
+        ST_FUTURE_REVISION);
     check_response(
         new_txn(WHEN(), DO(put("a", "2")), DO(get_range("a", nullptr, 3))),
         "yes; put@3 a=1 @3");
@@ -727,12 +729,13 @@ TEST(TXN14_transaction_is_read_only_if_it_has_only_ranges)
 
     ck_assert(txn_is_read_only(empty));
     ck_assert(txn_is_read_only(new_txn(WHEN(), DO(get("a")), DO(get("b")))));
-    ck_assert(
-        !txn_is_read_only(new_txn(WHEN(), DO(get("a")), DO(del("b", nullptr)))));
+    ck_assert(!txn_is_read_only(
+        new_txn(WHEN(), DO(get("a")), DO(del("b", nullptr)))));
     ck_assert(!txn_is_read_only(new_txn(WHEN(), DO(nested(empty)), DO())));
     check_response(new_txn(WHEN(), DO(nested(empty)), DO()), "yes; [yes] @1");
     ck_assert(!txn_has_put(new_txn(WHEN(), DO(del("b", nullptr)), DO())));
-    ck_assert(txn_has_put(new_txn(WHEN(), DO(), DO(in(nullptr, put("a", ""))))));
+    ck_assert(
+        txn_has_put(new_txn(WHEN(), DO(), DO(in(nullptr, put("a", ""))))));
 }
 
 TEST(TXN15_transaction_is_serializable_if_all_its_ranges_are)
@@ -799,9 +802,9 @@ static void check_unread(void)
         struct kv_read read = u->read;
 
         read.encoding = KV_AS_RANGE; /* it is packed as a range */
-        ck_assert_int_eq(
-            scan_within(state_machine_kv(&m), &read, nullptr, nullptr, &m.arena, &rs),
-            ST_OK);
+        ck_assert_int_eq(scan_within(state_machine_kv(&m), &read, nullptr,
+                                     nullptr, &m.arena, &rs),
+                         ST_OK);
         ck_assert_int_eq(rs.count, rows[i].count);
         ck_assert_uint_eq(rs.n_kvs, (size_t)rows[i].count);
         ck_assert(
@@ -935,14 +938,16 @@ TEST(replay_has_the_first_response_until_one_of_its_reads_is_compacted)
         char text[TEXT_BYTES];
     } rows[] = {
         {new_txn(WHEN(), DO(put("a", "1"), put("b", "1")), DO()), .oldest = 1},
-        {new_txn(WHEN(), DO(del("x", nullptr), put_c), DO()), .oldest = INT64_MAX},
+        {new_txn(WHEN(), DO(del("x", nullptr), put_c), DO()),
+         .oldest = INT64_MAX},
         {new_txn(WHEN(), DO(put("a", "2"), get_range("a", "z", 2), all), DO()),
          .oldest = 2},
         {new_txn(WHEN(fails), DO(),
                  DO(all, in(del("a", "c"), nullptr), all, put_c, all)),
          .oldest = 4},
         {new_txn(WHEN(),
-                 DO(put("a", "4"), without_prev_kv(del("c", nullptr)), all), DO()),
+                 DO(put("a", "4"), without_prev_kv(del("c", nullptr)), all),
+                 DO()),
          .oldest = 5},
         {new_txn(WHEN(), DO(put_c, get_range("a", "z", 6)), DO()), .oldest = 6},
         {new_txn(WHEN(), DO(without_prev_kv(del("a", "z"))), DO()),

@@ -299,7 +299,8 @@ TEST(ELE7_observe_sends_each_leader_and_each_value)
 
 TEST(pawls_observer_also_learns_that_there_is_no_leader)
 {
-    users_start(&seen, "/pawl.v1.Election/Observe", nullptr, "{\"name\":<job>}");
+    users_start(&seen, "/pawl.v1.Election/Observe", nullptr,
+                "{\"name\":<job>}");
     one_node_until(seen.n_messages == 1);
     elect(&a, "host1");
     one_node_until(seen.n_messages == 2);

@@ -142,7 +142,7 @@ static struct raft *load_core(struct raft_store *store,
  * process.
  */
 [[noreturn]] static void follow(const struct raft_message *m,
-                             const struct fault *planned, int pipe)
+                                const struct fault *planned, int pipe)
 {
     struct follower f = {.base = event_base_new(), .pipe = pipe};
     struct raft_store *store = open_store();
@@ -283,7 +283,7 @@ TEST(B09_failed_append_is_never_acknowledged, .runs = ARRAY_LENGTH(rejections))
                                  .term = 2,
                                  .type = RAFT_ENTRY_COMMAND,
                                  .size = 4,
-                                 .data = (uint8_t *)(uintptr_t) "data"};
+                                 .data = (uint8_t *)(uintptr_t)"data"};
     const struct raft_message m = {.type = RAFT_APPEND_ENTRIES,
                                    .from = LEADER,
                                    .to = SELF,

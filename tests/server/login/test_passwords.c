@@ -39,8 +39,8 @@ static struct password_task *start(const char *client, const char *password,
 {
     const struct password_login login = {client, "u"};
 
-    return passwords_hash(passwords, client != nullptr ? &login : nullptr, password,
-                          old, done, nullptr);
+    return passwords_hash(passwords, client != nullptr ? &login : nullptr,
+                          password, old, done, nullptr);
 }
 
 static void wait_for(int n)

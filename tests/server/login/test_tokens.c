@@ -196,8 +196,9 @@ static void restart(void)
     struct changeset *c = applier_take_changes(m.applier);
     struct statedb *db;
 
-    ck_assert_int_eq(statedb_open(path, nullptr, 1, 1, &db, error, sizeof(error)),
-                     STATEDB_OK);
+    ck_assert_int_eq(
+        statedb_open(path, nullptr, 1, 1, &db, error, sizeof(error)),
+        STATEDB_OK);
     ck_assert_int_eq(statedb_write(db, &c, 1), STATEDB_OK);
     teardown();
     state_machine_init(&m, nullptr, nullptr);
@@ -421,8 +422,8 @@ static void write_keys(EVP_PKEY *key, char *private_path, char *public_path)
     snprintf(private_path, 300, "%s/private", suite_directory());
     snprintf(public_path, 300, "%s/public", suite_directory());
     f = fopen(private_path, "w");
-    ck_assert_int_eq(PEM_write_PrivateKey(f, key, nullptr, nullptr, 0, nullptr, nullptr),
-                     1);
+    ck_assert_int_eq(
+        PEM_write_PrivateKey(f, key, nullptr, nullptr, 0, nullptr, nullptr), 1);
     fclose(f);
     f = fopen(public_path, "w");
     ck_assert_int_eq(PEM_write_PUBKEY(f, key), 1);
@@ -468,8 +469,8 @@ static struct slice pem_of(EVP_PKEY *key, bool is_private)
     BIO *out = BIO_new(BIO_s_mem());
     struct slice pem;
 
-    ck_assert(is_private ? PEM_write_bio_PrivateKey(out, key, nullptr, nullptr, 0,
-                                                    nullptr, nullptr)
+    ck_assert(is_private ? PEM_write_bio_PrivateKey(out, key, nullptr, nullptr,
+                                                    0, nullptr, nullptr)
                          : PEM_write_bio_PUBKEY(out, key));
     pem.size = (size_t)BIO_get_mem_data(out, &pem.data);
     pem = arena_copy_slice(&m.arena, pem);

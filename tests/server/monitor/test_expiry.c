@@ -77,8 +77,9 @@ static const struct {
 TEST(expired_ca_is_reported_only_if_the_bundle_depends_on_it,
      .runs = ARRAY_LENGTH(bundles))
 {
-    struct cert cas[] = {new_ca_for("a", nullptr, 10), new_ca_for("b", nullptr, 20),
-                         new_ca_for("c", nullptr, 30), new_ca_for("d", nullptr, 50)};
+    struct cert cas[] = {
+        new_ca_for("a", nullptr, 10), new_ca_for("b", nullptr, 20),
+        new_ca_for("c", nullptr, 30), new_ca_for("d", nullptr, 50)};
     const struct cert *issuer = &cas[bundles[_i].issuer];
     struct cert middle = new_ca_for("intermediate", issuer, 50);
     struct cert own = new_client(bundles[_i].has_chain ? &middle : issuer,
@@ -116,7 +117,8 @@ TEST(expired_ca_is_reported_only_if_the_bundle_depends_on_it,
 
 TEST(expired_issuer_of_either_own_certificate_is_reported, .runs = 2)
 {
-    struct cert cas[] = {new_ca_for("a", nullptr, 10), new_ca_for("b", nullptr, 20)};
+    struct cert cas[] = {new_ca_for("a", nullptr, 10),
+                         new_ca_for("b", nullptr, 20)};
     struct cert server = new_client(&cas[_i], "member", "localhost"),
                 client = new_client(&cas[1 - _i], "member", "localhost");
     char *text = mem_printf("%s%s", cas[0].certificate, cas[1].certificate);

@@ -135,7 +135,8 @@ static const char *const bad[][6] = {
     {"--heartbeat-interval", "-5", nullptr},
     {"--heartbeat-interval", "ten", nullptr},
     {"--election-timeout", "100", nullptr}, /* under five heartbeats */
-    {"--listen-client-urls", "https://127.0.0.1:1", nullptr}, /* no certificate */
+    {"--listen-client-urls", "https://127.0.0.1:1",
+     nullptr}, /* no certificate */
     {"--listen-peer-urls", "ftp://127.0.0.1:1", nullptr},
     {"--cert-file", "a", nullptr},        /* no key */
     {"--client-cert-auth", nullptr},      /* no CA */
@@ -151,7 +152,8 @@ static const char *const bad[][6] = {
     {"--initial-cluster", "other=http://127.0.0.1:1", nullptr}, /* not us */
     {"--initial-cluster", "default", nullptr},
     {"--initial-cluster", "default=http://h:1,b=http://h:1", nullptr},
-    {"--initial-cluster", "default=http://h:1,b=http://h:1,b=http://h:2", nullptr},
+    {"--initial-cluster", "default=http://h:1,b=http://h:1,b=http://h:2",
+     nullptr},
     {"--initial-cluster", "default=http://h:1,default=http://h:1", nullptr},
     {"--name", "a\xff", nullptr},        /* clients could not read it */
     {"--name", "\xed\xa0\x80", nullptr}, /* half of a surrogate pair */
@@ -560,8 +562,8 @@ TEST(an_unknown_variable_is_reported_with_the_nearest_name,
         ck_assert_str_eq(printed, "");
     } else {
         advice = strstr(printed, "the closest match is");
-        ck_assert_msg(advice != nullptr && strstr(advice, nearest) != nullptr, "%s",
-                      printed);
+        ck_assert_msg(advice != nullptr && strstr(advice, nearest) != nullptr,
+                      "%s", printed);
         ck_assert_ptr_nonnull(strstr(printed, variables[_i].name));
         ck_assert_ptr_null(strstr(printed, "hidden"));
     }

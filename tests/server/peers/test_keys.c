@@ -149,8 +149,8 @@ static enum grpc_code call(struct tls *tls, struct rpc_channel **channel)
     rpc_limits_defaults(&config.limits);
     *channel = rpc_channel_new(loop, &config);
     c = rpc_call_start(*channel, CHECK_PATH,
-                       &pawl__peer__v1__identify_response__descriptor, nullptr, 0,
-                       WAIT_TIMEOUT_MS, &events, &o);
+                       &pawl__peer__v1__identify_response__descriptor, nullptr,
+                       0, WAIT_TIMEOUT_MS, &events, &o);
     rpc_call_send(c, &rq.base);
     rpc_call_half_close(c);
     while (!o.is_over) {

@@ -515,8 +515,7 @@ TEST(stream_without_a_hello_is_rejected_and_gets_no_response)
     ck_assert_int_eq(peer_port_call(3, 1, "Forward", &rq.base).status,
                      ST_MISSING_PEER_HELLO);
     peers_forward_reply(peer_ports[0].peers, 3, &result);
-    ck_assert(
-        !peers_state_at(peer_ports[0].peers, 1, &(struct peers_state){}));
+    ck_assert(!peers_state_at(peer_ports[0].peers, 1, &(struct peers_state){}));
 }
 
 int main(void)

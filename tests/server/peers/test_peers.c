@@ -486,8 +486,8 @@ static struct rpc_channel *leader_calls(struct rpc_server **server)
     config.address = address;
     channel = rpc_channel_new(me.loop, &config);
     their_stream = rpc_call_start(channel, "/pawl.peer.v1.Peer/Raft",
-                                  &pawl__peer__v1__hello__descriptor, nullptr, 0,
-                                  0, &events, nullptr);
+                                  &pawl__peer__v1__hello__descriptor, nullptr,
+                                  0, 0, &events, nullptr);
     say_hello();
     return channel;
 }

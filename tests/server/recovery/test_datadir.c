@@ -253,7 +253,8 @@ TEST(F6_marker_for_etcd_shows_that_a_member_has_lost_its_data)
 {
     claim_mark(suite_directory());
     ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_FAILED);
-    ck_assert_msg(strstr(dir.error, "is not empty") != nullptr, "%s", dir.error);
+    ck_assert_msg(strstr(dir.error, "is not empty") != nullptr, "%s",
+                  dir.error);
 }
 
 static const char *const files_of_etcd[] = {"snap/db", "wal/0-0.wal"};

@@ -92,8 +92,8 @@ static void check_release(const char *archive)
 TEST(J9_log_of_a_release_gives_the_same_digest_as_in_that_release)
 {
     const char *top = getenv("PAWL_TOP");
-    char *pattern =
-        mem_printf("%s/tests/releases/*/files.tar.gz", top != nullptr ? top : ".");
+    char *pattern = mem_printf("%s/tests/releases/*/files.tar.gz",
+                               top != nullptr ? top : ".");
     glob_t found;
 
     ck_assert_msg(glob(pattern, 0, nullptr, &found) == 0,

@@ -277,7 +277,8 @@ TEST(J8_forced_cluster_has_both_files_or_neither_after_a_failure, .runs = 2)
         sql_fault = (struct sql_fault){.n = _i == 1 ? n : 0};
         error = force_prepare(&dir, self);
         datadir_release(&dir);
-        error = error != nullptr ? error : force_new_cluster_finish(".", &marker);
+        error =
+            error != nullptr ? error : force_new_cluster_finish(".", &marker);
         calls_until_failure = 0;
         /* Only a failure to keep the history is no error. */
         ck_assert_msg(_i == 1 || (error != nullptr) == has_failed ||

@@ -77,7 +77,8 @@ static const struct row {
     {KV "DeleteRange", "willy", "{\"key\":<a/1>,\"prev_kv\":true}", DENIED},
 
     /* A comparison reveals a value; so does the choice of a list. */
-    {KV "Txn", "anna", "{\"compare\":[{\"key\":<a/1>,\"version\":1}]}", nullptr},
+    {KV "Txn", "anna", "{\"compare\":[{\"key\":<a/1>,\"version\":1}]}",
+     nullptr},
     {KV "Txn", "anna",
      "{\"compare\":[{\"target\":\"VALUE\",\"key\":<b>,\"value\":<secret>}]}",
      DENIED},
@@ -167,7 +168,8 @@ static const struct row {
     {LOCK "Acquire", "rita", "{\"name\":<a/lock>,\"lease\":99}", DENIED},
     {LOCK "Release", "anna", "{\"key\":<a/lock/b>,\"token\":1}", nullptr},
     {LOCK "Release", "anna", "{\"key\":<b/lock/b>,\"token\":1}", DENIED},
-    {LOCK "BreakLock", "anna", "{\"key\":<a/lock/b>,\"reason\":\"x\"}", nullptr},
+    {LOCK "BreakLock", "anna", "{\"key\":<a/lock/b>,\"reason\":\"x\"}",
+     nullptr},
     {LOCK "BreakLock", "rita", "{\"key\":<a/lock/b>,\"reason\":\"x\"}", DENIED},
     {LOCK "Inspect", "rita", "{\"name\":<a/lock>}", nullptr},
     {LOCK "Inspect", "rita", "{\"name\":<b>}", DENIED},

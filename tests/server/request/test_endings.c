@@ -188,8 +188,8 @@ static const struct wait {
      "/v3/auth/user/add", "{\"name\":\"new\",\"password\":\"x\"}", nullptr,
      has_hash, end_hash, "\"header\"", REVOKED_DURING_WAIT},
     {"hash for a login", "/etcdserverpb.Auth/Authenticate",
-     "/v3/auth/authenticate", "{\"name\":\"admin\",\"password\":\"x\"}", nullptr,
-     has_hash, end_hash, "\"token\"", NEEDS_NO_PERMISSION},
+     "/v3/auth/authenticate", "{\"name\":\"admin\",\"password\":\"x\"}",
+     nullptr, has_hash, end_hash, "\"token\"", NEEDS_NO_PERMISSION},
     {"lock", "/v3lockpb.Lock/Lock", "/v3/lock/lock",
      "{\"name\":<lock>,\"lease\":2}", nullptr, has_lock_waiter, release_lock,
      "\"key\"", REVOKED_DURING_WAIT},
@@ -699,7 +699,8 @@ TEST(change_of_other_permissions_at_any_step_affects_no_call)
  * only after a read index. */
 TEST(request_can_be_canceled_while_it_waits_outside_a_method, .runs = 4)
 {
-    static const char *const paths[] = {nullptr, "/health", "/readyz", "/metrics"};
+    static const char *const paths[] = {nullptr, "/health", "/readyz",
+                                        "/metrics"};
 
     pause_node();
     client.protocol = paths[_i] == nullptr ? GRPC : JSON_OVER_HTTP1;
@@ -735,8 +736,8 @@ TEST(json_over_http2_is_rejected_before_it_waits, .runs = ARRAY_LENGTH(waits))
                                       slice_of_text("application/json")};
     bool is_rejected = false;
 
-    (void)rpc_call_start(one_node.channel, waits[_i].json_path, nullptr, &type, 1,
-                         TIMEOUT_MS, &events, &is_rejected);
+    (void)rpc_call_start(one_node.channel, waits[_i].json_path, nullptr, &type,
+                         1, TIMEOUT_MS, &events, &is_rejected);
     until(is_rejected && count_calls() == 0);
     ck_assert(!waits[_i].has_waiter());
 }

@@ -119,8 +119,8 @@ static int64_t sql(const char *path, const char *text)
 
     ck_assert_int_eq(sqlite3_open(path, &db), SQLITE_OK);
     sqlite3_db_config(db, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, is_kept, nullptr);
-    ck_assert_msg(sqlite3_prepare_v2(db, text, -1, &q, nullptr) == SQLITE_OK, "%s",
-                  sqlite3_errmsg(db));
+    ck_assert_msg(sqlite3_prepare_v2(db, text, -1, &q, nullptr) == SQLITE_OK,
+                  "%s", sqlite3_errmsg(db));
     while (sqlite3_step(q) == SQLITE_ROW) {
         result = sqlite3_column_int64(q, 0);
     }
@@ -535,7 +535,9 @@ static void compare_users(const struct auth *want, const struct auth *got)
         const struct auth_role *r = auth_find_role(want, name);
         const struct auth_role *s = auth_find_role(got, name);
 
-        REQUIRE((u == nullptr) == (v == nullptr) && (r == nullptr) == (s == nullptr), name);
+        REQUIRE((u == nullptr) == (v == nullptr) &&
+                    (r == nullptr) == (s == nullptr),
+                name);
         REQUIRE(u == nullptr || u->n_roles == v->n_roles, name);
         REQUIRE(r == nullptr || r->n_permissions == s->n_permissions, name);
     }
@@ -762,7 +764,8 @@ TEST(F2_row_comes_from_another_member)
 {
     make_cluster((struct shape){3, .lag = 0});
     for (size_t i = 0; i < ARRAY_LENGTH(corruptions); i++) {
-        bool is_of_checks = strstr(corruptions[i].sql, "FROM checks") != nullptr;
+        bool is_of_checks =
+            strstr(corruptions[i].sql, "FROM checks") != nullptr;
 
         undo_corruption(3);
         write_log(1, entries, n_entries - 35, n_entries, true);
@@ -903,8 +906,8 @@ static size_t number_at(const struct buffer *file, size_t at, size_t size)
     return number;
 }
 
-#define PAGE_AT(page) (((page)-1) * PAGE_BYTES)
-#define MAP_ENTRY_AT(page) (PAGE_AT(2) + ((page)-3) * 5)
+#define PAGE_AT(page) (((page) - 1) * PAGE_BYTES)
+#define MAP_ENTRY_AT(page) (PAGE_AT(2) + ((page) - 3) * 5)
 #define MAP_FREE 2
 #define TYPE_INDEX_INTERIOR 2
 #define TYPE_INDEX_LEAF 10
@@ -1068,7 +1071,7 @@ TEST(F2_corruption_in_the_wal_of_the_state_loses_nothing, .runs = 3)
 static unsigned setting(const char *name, unsigned otherwise)
 {
     return getenv(name) != nullptr ? (unsigned)strtoul(getenv(name), nullptr, 0)
-                                : otherwise;
+                                   : otherwise;
 }
 
 /* The members have stopped at the same entry. */
@@ -1342,7 +1345,8 @@ static void copy_log_row(const char *from, raft_index index)
 
     ck_assert_int_eq(sqlite3_open("1/raft.db", &db), SQLITE_OK);
     sqlite3_db_config(db, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, nullptr);
-    ck_assert_int_eq(sqlite3_exec(db, text, nullptr, nullptr, nullptr), SQLITE_OK);
+    ck_assert_int_eq(sqlite3_exec(db, text, nullptr, nullptr, nullptr),
+                     SQLITE_OK);
     ck_assert_int_eq(sqlite3_changes(db), 1);
     ck_assert_int_eq(sqlite3_close(db), SQLITE_OK);
 }
@@ -1451,9 +1455,9 @@ TEST(F2_whole_log_continues_an_empty_state)
 
     make_cluster((struct shape){1, .has_whole_log = true});
     files_remove_unsynced("1/state.db");
-    ck_assert_int_eq(
-        statedb_open("1/state.db", nullptr, CLUSTER, 1, &db, error, sizeof(error)),
-        STATEDB_OK);
+    ck_assert_int_eq(statedb_open("1/state.db", nullptr, CLUSTER, 1, &db, error,
+                                  sizeof(error)),
+                     STATEDB_OK);
     statedb_close(db);
     assert_complete("1");
     files_remove_unsynced("1/raft.db");

@@ -148,9 +148,9 @@ static void make_copy(const struct raft_entry *bootstrap)
         snprintf(key, sizeof(key), "k%d", i);
         state_machine_put(&m, key, value, 0);
     }
-    ck_assert_int_eq(
-        statedb_open(source, nullptr, CLUSTER, SENDER, &db, error, sizeof(error)),
-        STATEDB_OK);
+    ck_assert_int_eq(statedb_open(source, nullptr, CLUSTER, SENDER, &db, error,
+                                  sizeof(error)),
+                     STATEDB_OK);
     changes = applier_take_changes(m.applier);
     ck_assert_int_eq(statedb_write(db, &changes, 1), STATEDB_OK);
     changeset_free(changes);
@@ -314,7 +314,8 @@ static void send_good(uint64_t at)
 
 static void send_rest(void)
 {
-    for (uint64_t at = offset; at < header.size && call != nullptr; at += CHUNK) {
+    for (uint64_t at = offset; at < header.size && call != nullptr;
+         at += CHUNK) {
         send_good(at);
     }
     while (!closed) {

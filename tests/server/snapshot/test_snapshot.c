@@ -186,8 +186,9 @@ static void run_sql(const char *path, const char *text)
     sqlite3 *db;
 
     ck_assert_int_eq(sqlite3_open(path, &db), SQLITE_OK);
-    ck_assert_msg(sqlite3_exec(db, text, nullptr, nullptr, nullptr) == SQLITE_OK, "%s",
-                  sqlite3_errmsg(db));
+    ck_assert_msg(sqlite3_exec(db, text, nullptr, nullptr, nullptr) ==
+                      SQLITE_OK,
+                  "%s", sqlite3_errmsg(db));
     ck_assert_int_eq(sqlite3_close(db), SQLITE_OK);
 }
 
@@ -261,8 +262,9 @@ TEST(F2_sender_finds_corruption_that_a_receiver_would_reject)
         ck_assert_int_eq(sqlite3_exec(db, "PRAGMA journal_mode = DELETE; BEGIN",
                                       nullptr, nullptr, nullptr),
                          SQLITE_OK);
-        ck_assert_int_eq(sqlite3_exec(db, corruption[i], nullptr, nullptr, nullptr),
-                         SQLITE_OK);
+        ck_assert_int_eq(
+            sqlite3_exec(db, corruption[i], nullptr, nullptr, nullptr),
+            SQLITE_OK);
         ck_assert_int_eq(sqlite3_changes(db), 1);
         ck_assert_int_eq(sqlite3_exec(db, "COMMIT", nullptr, nullptr, nullptr),
                          SQLITE_OK);
@@ -663,9 +665,9 @@ TEST(D4_failed_install_leaves_the_old_state_open)
 
     make_copy(&h);
     ck_assert_int_eq(sqlite3_open(state_path, &shell), SQLITE_OK);
-    ck_assert_int_eq(
-        sqlite3_exec(shell, "BEGIN; SELECT * FROM state", nullptr, nullptr, nullptr),
-        SQLITE_OK);
+    ck_assert_int_eq(sqlite3_exec(shell, "BEGIN; SELECT * FROM state", nullptr,
+                                  nullptr, nullptr),
+                     SQLITE_OK);
     state_machine_put(&old, "more", "x", 0);
     write_changes(db, &old);
     ck_assert_int_eq(statedb_install(db, copy_path), STATEDB_LOCKED);

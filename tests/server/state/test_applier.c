@@ -84,7 +84,7 @@ TEST(PUT1_unknown_lease_is_reported_before_a_missing_key)
     command c = PAWL__COMMAND__V1__COMMAND__INIT;
     Etcdserverpb__PutRequest rq = ETCDSERVERPB__PUT_REQUEST__INIT;
 
-    rq.key = (ProtobufCBinaryData){1, (uint8_t *)(uintptr_t) "a"};
+    rq.key = (ProtobufCBinaryData){1, (uint8_t *)(uintptr_t)"a"};
     rq.lease = 5;
     rq.ignore_value = true;
     c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
@@ -347,8 +347,8 @@ static size_t pack_put(uint8_t *to)
     command c = PAWL__COMMAND__V1__COMMAND__INIT;
     Etcdserverpb__PutRequest rq = ETCDSERVERPB__PUT_REQUEST__INIT;
 
-    rq.key = (ProtobufCBinaryData){5, (uint8_t *)(uintptr_t) "a key"};
-    rq.value = (ProtobufCBinaryData){7, (uint8_t *)(uintptr_t) "a value"};
+    rq.key = (ProtobufCBinaryData){5, (uint8_t *)(uintptr_t)"a key"};
+    rq.value = (ProtobufCBinaryData){7, (uint8_t *)(uintptr_t)"a value"};
     rq.prev_kv = true;
     c.member = c.request = 1;
     c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
@@ -434,13 +434,13 @@ TEST(C7_raft_configuration_decides_which_members_vote)
 {
     struct raft_server servers[] = {{1, RAFT_VOTER}, {2, RAFT_LEARNER}};
     struct raft_configuration c = {.servers = servers, .n_servers = 2};
-    struct member said = {.id = 2, .name = (char *)(uintptr_t) "two"};
+    struct member said = {.id = 2, .name = (char *)(uintptr_t)"two"};
     const struct member *list;
     uint8_t *data;
     size_t size, n;
 
-    c.extra =
-        members_encode(&said, 1, nullptr, &c.extra_size); /* not 1, and a voter */
+    c.extra = members_encode(&said, 1, nullptr,
+                             &c.extra_size); /* not 1, and a voter */
     data = raft_configuration_encode(&c, &size);
     state_machine_entry(&m, RAFT_ENTRY_CONFIG, data, size);
     list = applier_members(m.applier, &n);
@@ -510,7 +510,7 @@ TEST(old_values_stay_in_memory_until_earlier_changes_are_persisted)
     Etcdserverpb__RangeRequest rq = ETCDSERVERPB__RANGE_REQUEST__INIT;
     Etcdserverpb__RangeResponse rs = ETCDSERVERPB__RANGE_RESPONSE__INIT;
 
-    rq.key = (ProtobufCBinaryData){1, (uint8_t *)(uintptr_t) "a"};
+    rq.key = (ProtobufCBinaryData){1, (uint8_t *)(uintptr_t)"a"};
     rq.revision = 2;
     state_machine_put(&m, "a", "1", 0);
     changeset_free(applier_take_changes(m.applier));

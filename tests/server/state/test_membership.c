@@ -553,7 +553,7 @@ TEST(ids_differ_by_time_and_urls_and_not_by_their_order)
 
 TEST(empty_invalid_or_duplicate_peer_urls_are_rejected)
 {
-    char *bad[] = {urls[0], (char *)(uintptr_t) "ftp://a:1"};
+    char *bad[] = {urls[0], (char *)(uintptr_t)"ftp://a:1"};
     char *twice[] = {urls[0], urls[0]};
 
     ck_assert(membership_urls_are_valid(urls, MEMBERSHIP_URLS_MAX));
@@ -575,7 +575,7 @@ static enum status publish(struct state_machine *m, uint64_t id, uint8_t byte)
         PAWL__COMMAND__V1__MEMBER_PUBLISH__INIT;
 
     p.id = id;
-    p.name = (char *)(uintptr_t) "n";
+    p.name = (char *)(uintptr_t)"n";
     p.peer_key = (ProtobufCBinaryData){sizeof(key), key};
     c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_MEMBER_PUBLISH;
     c.member_publish = &p;
@@ -660,8 +660,9 @@ TEST(C07_state_db_stores_the_attributes_of_members)
     char error[256], *file;
 
     file = mem_printf("%s/state.db", suite_directory());
-    ck_assert_int_eq(statedb_open(file, nullptr, 1, 2, &db, error, sizeof(error)),
-                     STATEDB_OK);
+    ck_assert_int_eq(
+        statedb_open(file, nullptr, 1, 2, &db, error, sizeof(error)),
+        STATEDB_OK);
     state_machine_init(&m, nullptr, nullptr);
     state_machine_configure(&m, 3);
     c.new_id = 9;

@@ -103,8 +103,8 @@ static void check_fields(ProtobufCMessage *m, int depth)
 TEST(J9_command_with_a_new_field_has_a_new_level)
 {
     const char *top = getenv("PAWL_TOP");
-    char *pattern =
-        mem_printf("%s/tests/releases/*/surface.txt", top != nullptr ? top : ".");
+    char *pattern = mem_printf("%s/tests/releases/*/surface.txt",
+                               top != nullptr ? top : ".");
     glob_t found;
 
     ck_assert_msg(glob(pattern, 0, nullptr, &found) == 0,

@@ -22,8 +22,9 @@ static void setup(void)
     char path[300], error[300];
 
     snprintf(path, sizeof(path), "%s/state.db", suite_directory());
-    ck_assert_int_eq(statedb_open(path, nullptr, 1, 1, &db, error, sizeof(error)),
-                     STATEDB_OK);
+    ck_assert_int_eq(
+        statedb_open(path, nullptr, 1, 1, &db, error, sizeof(error)),
+        STATEDB_OK);
     state_machine_init(&m, nullptr, nullptr);
     now = (struct revmeta_record){.time_s = 1000000, .user = slice_of_text("")};
 }

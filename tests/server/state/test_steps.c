@@ -106,9 +106,9 @@ static void compare_read_only_txn(void)
 
     ck_assert_int_eq(txn_execute(&t, &rq, &result), ST_OK);
     ck_assert_ptr_nonnull(result.deferred);
-    ck_assert_int_eq(
-        scan_within(t.kv, &result.deferred->read, nullptr, nullptr, t.arena, &rs),
-        ST_OK);
+    ck_assert_int_eq(scan_within(t.kv, &result.deferred->read, nullptr, nullptr,
+                                 t.arena, &rs),
+                     ST_OK);
     ck_assert_uint_eq(rs.n_kvs, kv_count(state_machine_kv(&quick)));
 }
 
@@ -285,8 +285,8 @@ TEST(DEL4_large_delete_returns_its_pairs)
     ck_assert_ptr_nonnull(read.rq);
     read.encoding = KV_AS_RANGE; /* encoded as a RangeResponse */
     state_machine_put(&slow, "q/09", "later", 0);
-    ck_assert_int_eq(scan_within(state_machine_kv(&slow), &read, nullptr, nullptr,
-                                 &slow.arena, &rs),
+    ck_assert_int_eq(scan_within(state_machine_kv(&slow), &read, nullptr,
+                                 nullptr, &slow.arena, &rs),
                      ST_OK);
     ck_assert_uint_eq(rs.n_kvs, MANY);
     ck_assert_mem_eq(rs.kvs[9]->key.data, "q/09", 4);

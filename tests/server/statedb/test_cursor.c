@@ -712,7 +712,8 @@ static void sql(const char *text)
     sqlite3 *shell;
 
     ck_assert_int_eq(sqlite3_open(path, &shell), SQLITE_OK);
-    ck_assert_int_eq(sqlite3_exec(shell, text, nullptr, nullptr, nullptr), SQLITE_OK);
+    ck_assert_int_eq(sqlite3_exec(shell, text, nullptr, nullptr, nullptr),
+                     SQLITE_OK);
     sqlite3_close(shell);
 }
 

@@ -18,10 +18,7 @@ static struct changeset *changes;
 /* ---- the rows ------------------------------------------------------------ */
 
 static const uint8_t bytes[40000];
-#define ROW(name, ...)                                                         \
-    {                                                                          \
-        .kind = CHANGESET_##name, __VA_ARGS__                                  \
-    }
+#define ROW(name, ...) {.kind = CHANGESET_##name, __VA_ARGS__}
 #define KV(revision, value_size)                                               \
     ROW(KV, .kv = {.mod_revision = (revision),                                 \
                    .key = {bytes, 1},                                          \

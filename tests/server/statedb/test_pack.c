@@ -340,7 +340,8 @@ static sqlite3 *run_outside(const char *sql)
     sqlite3 *other;
 
     ck_assert_int_eq(sqlite3_open(path, &other), SQLITE_OK);
-    ck_assert_int_eq(sqlite3_exec(other, sql, nullptr, nullptr, nullptr), SQLITE_OK);
+    ck_assert_int_eq(sqlite3_exec(other, sql, nullptr, nullptr, nullptr),
+                     SQLITE_OK);
     return other;
 }
 

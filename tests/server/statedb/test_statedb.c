@@ -84,8 +84,9 @@ static void sql(const char *text)
     sqlite3 *db;
 
     ck_assert_int_eq(sqlite3_open(path, &db), SQLITE_OK);
-    ck_assert_msg(sqlite3_exec(db, text, nullptr, nullptr, nullptr) == SQLITE_OK, "%s",
-                  sqlite3_errmsg(db));
+    ck_assert_msg(sqlite3_exec(db, text, nullptr, nullptr, nullptr) ==
+                      SQLITE_OK,
+                  "%s", sqlite3_errmsg(db));
     sqlite3_close(db);
 }
 
@@ -515,7 +516,8 @@ TEST(F7_reader_is_reported_when_a_small_wal_fills_the_disk, .runs = 2)
     ck_assert_int_eq(open_with(FAULTY_VFS, &db), STATEDB_OK);
     ck_assert_int_eq(statedb_set_wal_pages(db, 16), STATEDB_OK);
     ck_assert_int_eq(sqlite3_open(path, &other), SQLITE_OK);
-    ck_assert_int_eq(sqlite3_exec(other, query, nullptr, nullptr, nullptr), SQLITE_OK);
+    ck_assert_int_eq(sqlite3_exec(other, query, nullptr, nullptr, nullptr),
+                     SQLITE_OK);
     state_machine_put(&m, "a", value, 0);
     ck_assert_int_eq(write_all(db), STATEDB_OK);
     ck_assert_uint_eq(statedb_pinned_wal_bytes(db), 0);
@@ -654,7 +656,8 @@ static int64_t ask(const char *text)
     int64_t answer;
 
     ck_assert_int_eq(sqlite3_open(path, &db), SQLITE_OK);
-    ck_assert_int_eq(sqlite3_prepare_v2(db, text, -1, &stmt, nullptr), SQLITE_OK);
+    ck_assert_int_eq(sqlite3_prepare_v2(db, text, -1, &stmt, nullptr),
+                     SQLITE_OK);
     ck_assert_int_eq(sqlite3_step(stmt), SQLITE_ROW);
     answer = sqlite3_column_int64(stmt, 0);
     sqlite3_finalize(stmt);
@@ -742,7 +745,8 @@ TEST(a_thread_fetches_while_the_state_thread_writes)
         }
         w.changes[i] = applier_take_changes(m.applier);
     }
-    ck_assert_int_eq(pthread_create(&thread, nullptr, write_in_a_thread, &w), 0);
+    ck_assert_int_eq(pthread_create(&thread, nullptr, write_in_a_thread, &w),
+                     0);
     wait_until(fetch_newest(&w), (void)0);
     ck_assert_int_eq(pthread_join(thread, &result), 0);
     ck_assert_ptr_nonnull(result);
@@ -785,8 +789,8 @@ TEST(another_members_file_is_rejected)
     struct statedb *db = open_db();
 
     statedb_close(db);
-    ck_assert_int_eq(statedb_open(path, nullptr, CLUSTER, MEMBER + 1, &db, error,
-                                  sizeof(error)),
+    ck_assert_int_eq(statedb_open(path, nullptr, CLUSTER, MEMBER + 1, &db,
+                                  error, sizeof(error)),
                      STATEDB_CORRUPT);
     ck_assert_ptr_null(db);
     ck_assert_ptr_nonnull(strstr(error, "member 3"));

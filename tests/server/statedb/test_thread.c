@@ -157,7 +157,8 @@ static void on_persisted_again(void *context, raft_index index)
 TEST(removals_are_written_after_the_compaction_itself)
 {
     struct statedb *db = open_db();
-    struct statethread *t = statethread_new(base, db, on_persisted_again, nullptr);
+    struct statethread *t =
+        statethread_new(base, db, on_persisted_again, nullptr);
 
     state_machine_put(&m, "a", "x", 0);
     state_machine_put(&m, "a", "y", 0);

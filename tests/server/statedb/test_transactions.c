@@ -195,9 +195,9 @@ TEST(F7_wal_that_grew_for_a_reader_is_truncated_after_it)
     bool more;
 
     ck_assert_int_eq(sqlite3_open(path, &reader), SQLITE_OK);
-    ck_assert_int_eq(
-        sqlite3_exec(reader, "BEGIN; SELECT * FROM state", nullptr, nullptr, nullptr),
-        SQLITE_OK);
+    ck_assert_int_eq(sqlite3_exec(reader, "BEGIN; SELECT * FROM state", nullptr,
+                                  nullptr, nullptr),
+                     SQLITE_OK);
     put_many(60, 3, 1, 100000);
     save();
     ck_assert_int_gt(file_bytes("-wal"), 6000000);

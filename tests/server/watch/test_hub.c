@@ -293,7 +293,7 @@ static void change_a_key(void)
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
     cmd.put = &put;
     if (below(8) == 0) {
-        erase.range_end = (ProtobufCBinaryData){1, (uint8_t *)(uintptr_t) "9"};
+        erase.range_end = (ProtobufCBinaryData){1, (uint8_t *)(uintptr_t)"9"};
         cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE;
         cmd.delete_range = &erase;
     }
@@ -485,7 +485,8 @@ static void count_large_previous(void *n, struct watcher *w,
     for (size_t i = 0; i < rs->n_events; i++) {
         const Mvccpb__KeyValue *previous = rs->events[i]->prev_kv;
 
-        *(size_t *)n += previous != nullptr && previous->value.len == LARGE_BYTES;
+        *(size_t *)n +=
+            previous != nullptr && previous->value.len == LARGE_BYTES;
     }
     etcdserverpb__watch_response__free_unpacked(rs, nullptr);
 }
@@ -867,7 +868,7 @@ TEST(events_for_very_many_watchers_take_several_iterations)
         many[i].watcher.next = revision_now() + 1;
         hub_add(&clients[0].stream, &many[i].watcher);
     }
-    put.key = (ProtobufCBinaryData){1, (uint8_t *)(uintptr_t) "k"};
+    put.key = (ProtobufCBinaryData){1, (uint8_t *)(uintptr_t)"k"};
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
     cmd.put = &put;
     for (size_t i = 0; i < PUTS; i++) {
@@ -936,8 +937,8 @@ TEST(events_with_many_large_values_are_not_built_at_once)
         subjects[i].watcher.options.prev_kv = i == 0;
         hub_add(&clients[0].stream, &subjects[i].watcher);
     }
-    erase.key = (ProtobufCBinaryData){1, (uint8_t *)(uintptr_t) "a"};
-    erase.range_end = (ProtobufCBinaryData){1, (uint8_t *)(uintptr_t) "z"};
+    erase.key = (ProtobufCBinaryData){1, (uint8_t *)(uintptr_t)"a"};
+    erase.range_end = (ProtobufCBinaryData){1, (uint8_t *)(uintptr_t)"z"};
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE;
     cmd.delete_range = &erase;
     one_node_propose(&writes[LARGE_KEYS], &cmd);
@@ -991,8 +992,8 @@ TEST(several_revisions_in_one_batch_stay_below_4_mib)
         one_node_propose(&writes[i], &cmd);
         one_node_until(writes[i].done);
     }
-    erase.key = (ProtobufCBinaryData){1, (uint8_t *)(uintptr_t) "a"};
-    erase.range_end = (ProtobufCBinaryData){1, (uint8_t *)(uintptr_t) "z"};
+    erase.key = (ProtobufCBinaryData){1, (uint8_t *)(uintptr_t)"a"};
+    erase.range_end = (ProtobufCBinaryData){1, (uint8_t *)(uintptr_t)"z"};
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE;
     cmd.delete_range = &erase;
     one_node_propose(&writes[PUTS], &cmd);

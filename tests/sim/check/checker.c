@@ -37,7 +37,7 @@ struct search {
     struct {
         struct moment *begin;
         uint64_t value; /* the key's value before the operation */
-    } * stack;
+    } *stack;
     size_t n_stack;
     struct memory memory;
 };

@@ -9,19 +9,15 @@
 #include "tests/suite.h"
 
 #define OPEN CHECK_OPEN
-#define PUT(b, e, v)                                                           \
-    {                                                                          \
-        .begin = (b), .end = (e), .writes = true, .value = (v)                 \
-    }
+#define PUT(b, e, v) {.begin = (b), .end = (e), .writes = true, .value = (v)}
 #define SWAP(b, e, s, v)                                                       \
-    {                                                                          \
-        .begin = (b), .end = (e), .sees = true, .seen = (s), .writes = true,   \
-        .value = (v)                                                           \
-    }
-#define GET(b, e, s)                                                           \
-    {                                                                          \
-        .begin = (b), .end = (e), .sees = true, .seen = (s)                    \
-    }
+    {.begin = (b),                                                             \
+     .end = (e),                                                               \
+     .sees = true,                                                             \
+     .seen = (s),                                                              \
+     .writes = true,                                                           \
+     .value = (v)}
+#define GET(b, e, s) {.begin = (b), .end = (e), .sees = true, .seen = (s)}
 #define DELETE(b, e, s) SWAP(b, e, s, 0)
 
 struct history {

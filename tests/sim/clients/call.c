@@ -504,7 +504,7 @@ static void check_error(struct process *p, uint64_t attempt,
         return;
     }
     if (op->kind == OP_TXN && m == nullptr) { /* it only reads */
-        if (st != ST_FUTURE_REVISION &&    /* this member may lag */
+        if (st != ST_FUTURE_REVISION &&       /* this member may lag */
             !may_result_in(p->cluster, op, st)) {
             wrong_status(p, op, st);
         }

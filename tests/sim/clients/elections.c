@@ -99,7 +99,8 @@ static const struct hold_period *find(const struct cluster *c, const char *name,
 
 static bool is_open_at(const struct hold_period *t, raft_index index)
 {
-    return t != nullptr && t->first <= index && (t->last == 0 || t->last > index);
+    return t != nullptr && t->first <= index &&
+           (t->last == 0 || t->last > index);
 }
 
 static void check_holders(const struct process *p, size_t lock)

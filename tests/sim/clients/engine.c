@@ -298,7 +298,7 @@ bool engines_are_complete(const struct cluster *c)
         const struct engine *e = &c->sessions[k].engine;
 
         if (e->stream != nullptr && (e->reports.listed == 0 ||
-                                  reports_missing(&e->reports, now, now))) {
+                                     reports_missing(&e->reports, now, now))) {
             return false;
         }
     }

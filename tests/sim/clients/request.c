@@ -355,12 +355,13 @@ static struct op_answer check_range(struct process *p, const struct op *op,
 
         a.value = rs->n_kvs > 0 ? value_of(rs->kvs[0]) : 0;
         n = m != nullptr;
-        expected = m == nullptr ? 0
-                             : model_mix(0,
-                                         (struct slice){(const uint8_t *)m->key,
-                                                        strlen(m->key)},
-                                         m->value, m->create_revision,
-                                         m->mod_revision, m->version, m->lease);
+        expected = m == nullptr
+                       ? 0
+                       : model_mix(0,
+                                   (struct slice){(const uint8_t *)m->key,
+                                                  strlen(m->key)},
+                                   m->value, m->create_revision,
+                                   m->mod_revision, m->version, m->lease);
     } else {
         n = model_range(&c->model, op->key, revision, &expected);
         a.value = hash;

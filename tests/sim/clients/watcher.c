@@ -401,7 +401,8 @@ void watcher_request(struct process *p, uint64_t number)
         calls_cancel(&w->client_call);
         stream_ended(w);
     }
-    for (size_t i = 0; i < w->n_watches && w->client_call.call != nullptr; i++) {
+    for (size_t i = 0; i < w->n_watches && w->client_call.call != nullptr;
+         i++) {
         if (w->watches[i].state == WATCH_NEW) {
             create(w, &w->watches[i]);
         } else if (w->watches[i].state == WATCH_CANCEL) {

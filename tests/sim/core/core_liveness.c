@@ -272,7 +272,8 @@ static bool restore_some_links(struct core_cluster *cl)
     unsigned list[NODES_MAX], n;
     char text[160];
 
-    if (s == nullptr || cl->options.no_check_quorum || cl->options.no_pre_vote) {
+    if (s == nullptr || cl->options.no_check_quorum ||
+        cl->options.no_pre_vote) {
         return false; /* A13 needs pre-vote and check quorum */
     }
     n = list_voters(cl, s, list);

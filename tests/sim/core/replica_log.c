@@ -27,7 +27,7 @@ static void write_history(struct core_cluster *cl, struct replica *n,
     const struct raft_snapshot *s = b->restore;
 
     if (s != nullptr && (s->index > committed->last ||
-                      s->term != committed->entries[s->index].term)) {
+                         s->term != committed->entries[s->index].term)) {
         oracle_fail(&cl->oracle,
                     "D5: the log of %" PRIu64
                     " was replaced by a snapshot at %" PRIu64

@@ -251,9 +251,10 @@ static int open_file(struct disk *d, const char *name, int flags)
     /*
      * Syncing a database file does not sync its directory, just like fsync().
      */
-    int rc = vfs->xOpen(
-        vfs, name, file,
-        SQLITE_OPEN_MAIN_DB | (flags & O_CREAT ? SQLITE_OPEN_CREATE : 0), nullptr);
+    int rc = vfs->xOpen(vfs, name, file,
+                        SQLITE_OPEN_MAIN_DB |
+                            (flags & O_CREAT ? SQLITE_OPEN_CREATE : 0),
+                        nullptr);
     struct open_file *f;
     int descriptor;
 
@@ -347,7 +348,7 @@ WRAP(ssize_t, pread, int descriptor, void *to, size_t size, off_t at)
     struct open_file *f = file_of(descriptor);
 
     return f == nullptr ? __real_pread(descriptor, to, size, at)
-                     : read_at(f, to, size, at);
+                        : read_at(f, to, size, at);
 }
 
 WRAP(ssize_t, pwrite, int descriptor, const void *data, size_t size, off_t at)
@@ -355,7 +356,7 @@ WRAP(ssize_t, pwrite, int descriptor, const void *data, size_t size, off_t at)
     struct open_file *f = file_of(descriptor);
 
     return f == nullptr ? __real_pwrite(descriptor, data, size, at)
-                     : write_at(f, data, size, at);
+                        : write_at(f, data, size, at);
 }
 
 WRAP(ssize_t, read, int descriptor, void *to, size_t size)
@@ -408,7 +409,7 @@ WRAP(ssize_t, write, int descriptor, const void *data, size_t size)
 WRAP(int, flock, int descriptor, int operation)
 {
     return file_of(descriptor) == nullptr ? __real_flock(descriptor, operation)
-                                       : 0;
+                                          : 0;
 }
 
 WRAP(int, fsync, int descriptor)
@@ -428,7 +429,7 @@ WRAP(int, fsync, int descriptor)
 WRAP(int, fdatasync, int descriptor)
 {
     return file_of(descriptor) == nullptr ? __real_fdatasync(descriptor)
-                                       : __wrap_fsync(descriptor);
+                                          : __wrap_fsync(descriptor);
 }
 
 WRAP(int, ftruncate, int descriptor, off_t size)

@@ -198,9 +198,9 @@ static inline char open_and_compare(struct disk *d, const struct wanted *a,
                                     const struct wanted *b)
 {
     struct raft_store *s = open_ok(d);
-    char which = store_holds(s, a)                ? 'a'
+    char which = store_holds(s, a)                   ? 'a'
                  : b != nullptr && store_holds(s, b) ? 'b'
-                                                  : '?';
+                                                     : '?';
 
     raft_store_close(s);
     return which;

@@ -320,7 +320,8 @@ static const struct model_pair *holder_of(const struct model *m,
         const struct model_pair *p = &m->pairs[i];
 
         if (is_lock_key(p, name) &&
-            (oldest == nullptr || p->create_revision < oldest->create_revision)) {
+            (oldest == nullptr ||
+             p->create_revision < oldest->create_revision)) {
             oldest = p;
         }
     }
@@ -359,7 +360,8 @@ static void acquire(struct model *m, const Pawl__Command__V1__LockAcquire *rq,
         out->status = ST_LOCK_MODE_MISMATCH;
         return;
     }
-    if (!rq->try_only || mine != nullptr || may_hold(m, name, INT64_MAX, value)) {
+    if (!rq->try_only || mine != nullptr ||
+        may_hold(m, name, INT64_MAX, value)) {
         if (find_lease(m, rq->lease) == nullptr) {
             grant(m, rq->lease, rq->ttl);
             out->granted = rq->lease;
@@ -410,7 +412,8 @@ static void release(struct model *m, const Pawl__Command__V1__LockRelease *rq,
     if (strrchr(name, '/') != nullptr) {
         *strrchr(name, '/') = '\0';
     }
-    if (p == nullptr || p->create_revision != rq->token || !is_lock_key(p, name)) {
+    if (p == nullptr || p->create_revision != rq->token ||
+        !is_lock_key(p, name)) {
         return;
     }
     if (rq->only_if_waiting && is_holder(m, key, rq->token) &&
@@ -660,7 +663,7 @@ static void apply_publish(struct model *m,
 
     out->is_own = true;
     if (known == nullptr || (m->n_members > 1 && known->key != 0 && key != 0 &&
-                          known->key != key)) {
+                             known->key != key)) {
         out->status = ST_COMMAND_NOT_APPLIED;
     } else if (key != 0) {
         known->key = key;
@@ -671,7 +674,8 @@ static void apply_publish(struct model *m,
 static void take_keys(struct model *m, const struct raft_configuration *c)
 {
     Pawl__Command__V1__MemberList *list =
-        pawl__command__v1__member_list__unpack(nullptr, c->extra_size, c->extra);
+        pawl__command__v1__member_list__unpack(nullptr, c->extra_size,
+                                               c->extra);
 
     for (size_t i = 0; list != nullptr && i < list->n_members; i++) {
         struct model_member *known = find_member(m, list->members[i]->id);

@@ -452,9 +452,9 @@ static void end(struct change_request *o, bool ok, bool is_certain,
           ok           ? "done"
           : is_certain ? "refused: "
                        : "outcome unknown: ",
-          ok             ? ""
+          ok                ? ""
           : text != nullptr ? text
-                         : "",
+                            : "",
           o->slot < 0 ? "" : ", a machine waits");
     if (ok) {
         record(c, o->kind);
@@ -487,7 +487,8 @@ static void changed(struct node_proposal *p, enum status st,
         (struct change_request *)((char *)p -
                                   offsetof(struct change_request, proposal));
 
-    end(o, st == ST_OK && result != nullptr, result != nullptr, status_text(st));
+    end(o, st == ST_OK && result != nullptr, result != nullptr,
+        status_text(st));
 }
 
 static struct change_request *change_new(struct cluster *c,

@@ -8,7 +8,6 @@
 #ifndef TESTS_SIM_MEMBERS_H
 #define TESTS_SIM_MEMBERS_H
 
-
 #include "raft/raft.h"
 
 struct cluster;

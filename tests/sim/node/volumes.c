@@ -311,7 +311,8 @@ static void maybe_restart(struct cluster *c)
     if (cluster_chance(c, 600000)) {
         return;
     }
-    cluster_run_until(c, cluster_now(c) + cluster_between(c, 0, 1500000), nullptr);
+    cluster_run_until(c, cluster_now(c) + cluster_between(c, 0, 1500000),
+                      nullptr);
     for (unsigned i = 0; i < c->n_slots && !c->oracle.failed; i++) {
         struct process *p = &c->processes[i];
 

@@ -134,7 +134,8 @@ static void check_bootstrap(struct machine *m, const struct raft_entry *last)
     struct scenario *s = m->scenario;
     struct fact_key key = key_of(m, BOOTSTRAP, 0, 0);
 
-    s->stats.split_brains += find(m, key) == nullptr && !(s->members & set_of(m));
+    s->stats.split_brains +=
+        find(m, key) == nullptr && !(s->members & set_of(m));
     if (!record(m, key, last->checksum)) {
         SCENARIO_FAIL(s,
                       "R2: n%u starts in a new cluster that has the id of an "
@@ -185,7 +186,8 @@ static bool conflicts_with_leader(const struct machine *m)
         const struct process *p = other->process;
         const struct raft *r = process_is_up(p) ? node_raft(p->node) : nullptr;
 
-        if (r != nullptr && p->flags.cluster_id == m->process->flags.cluster_id &&
+        if (r != nullptr &&
+            p->flags.cluster_id == m->process->flags.cluster_id &&
             p->flags.member_id == raft_leader(own) &&
             raft_current_term(r) == raft_current_term(own) &&
             raft_has_committed_in_term(r) && i >= raft_first_index(r)) {

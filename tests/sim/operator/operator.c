@@ -597,7 +597,7 @@ static void roll_back_sole_voter(struct scenario *s)
 
 bool scenario_run(struct scenario *s)
 {
-    static void (*const incidents[])(struct scenario * s) = {
+    static void (*const incidents[])(struct scenario *s) = {
         give_up_cluster,
         give_up_cluster,
         give_up_during_change,

@@ -141,7 +141,7 @@ unsigned set_of(const struct machine *m);
 struct machine *scenario_next(struct scenario *s, unsigned set,
                               struct machine *m);
 #define FOR_MACHINES(m, s, set)                                                \
-    for (struct machine *m = scenario_next(s, set, nullptr); m != nullptr;           \
+    for (struct machine *m = scenario_next(s, set, nullptr); m != nullptr;     \
          m = scenario_next(s, set, m))
 
 /*

@@ -107,7 +107,8 @@ static void count_step(struct process *p, bool is_allowed, const char *action)
 /* Returns NULL if the run has failed, or if p is crashing. */
 static struct identity_validator *validator_of(const struct process *p)
 {
-    return p->cluster->oracle.failed || p->dying ? nullptr : p->cluster->identity;
+    return p->cluster->oracle.failed || p->dying ? nullptr
+                                                 : p->cluster->identity;
 }
 
 static num key_number(const uint8_t key[PEER_KEY_BYTES])
@@ -490,7 +491,8 @@ void validate_identity_request(struct process *p, const ProtobufCMessage *m,
 {
     struct identity_validator *v = validator_of(p);
 
-    if (v != nullptr && is_identify(m) && caller != nullptr && is_asking(caller)) {
+    if (v != nullptr && is_identify(m) && caller != nullptr &&
+        is_asking(caller)) {
         record_response(v, p, caller->slot);
     }
     if (v != nullptr && p->daemon != nullptr) {

@@ -451,7 +451,7 @@ void calls_fail_pings(struct calls *s, unsigned slot)
         struct pair *pair = s->pairs[i];
 
         if (pair != nullptr && (pair->slots[TO_SERVER] == slot ||
-                             pair->slots[TO_CLIENT] == slot)) {
+                                pair->slots[TO_CLIENT] == slot)) {
             fail_pings(s, pair);
         }
     }
@@ -610,8 +610,8 @@ static void hand_message(struct rpc_call *c, const struct item *item)
         const struct rpc_call *client = c->pair->ends[TO_CLIENT];
 
         c->method->on_message(c, m);
-        validate_identity_request(c->process, m,
-                                  client != nullptr ? client->process : nullptr);
+        validate_identity_request(
+            c->process, m, client != nullptr ? client->process : nullptr);
     } else if (c->events->on_message != nullptr) {
         c->events->on_message(c, m);
     }
@@ -1357,7 +1357,8 @@ void rpc_call_fail(struct rpc_call *c, enum status st)
 void rpc_call_fail_with(struct rpc_call *c, enum status st, const char *text)
 {
     c->status = st;
-    rpc_call_finish(c, status_code(st), text != nullptr ? text : status_text(st));
+    rpc_call_finish(c, status_code(st),
+                    text != nullptr ? text : status_text(st));
 }
 
 void rpc_call_set_status(struct rpc_call *c, enum status st)
@@ -1398,7 +1399,7 @@ void rpc_call_reply_packed(struct rpc_call *c, const ProtobufCMessage *head,
 uint8_t *rpc_call_reserve(struct rpc_call *c, size_t size)
 {
     return c->client_call != nullptr ? client_call_reserve(c, size)
-                                  : send_message(c, nullptr, size);
+                                     : send_message(c, nullptr, size);
 }
 
 uint8_t *rpc_call_reserve_with_tail(struct rpc_call *c, size_t size,

@@ -216,8 +216,8 @@ static void run_background(void *arg)
 {
     struct worker *w = arg;
 
-    w->tidies =
-        w->config.background != nullptr && w->config.background(w->config.context);
+    w->tidies = w->config.background != nullptr &&
+                w->config.background(w->config.context);
 }
 
 static void report(void *arg)

@@ -99,8 +99,8 @@ TEST(bytes_of_any_kind_pass_unchanged)
     const struct pawl_bytes key = pawl_bytes_of("a\0\xff\n", 4);
     struct pawl_get_result *got;
 
-    ck_assert_int_eq(pawl_put(p, key, pawl_bytes_of(nullptr, 0), nullptr, nullptr),
-                     PAWL_OK);
+    ck_assert_int_eq(
+        pawl_put(p, key, pawl_bytes_of(nullptr, 0), nullptr, nullptr), PAWL_OK);
     ck_assert_int_eq(pawl_get(p, key, nullptr, &got), PAWL_OK);
     ck_assert_uint_eq(got->kvs[0].key.size, 4);
     ck_assert_mem_eq(got->kvs[0].key.data, key.data, 4);
@@ -345,7 +345,8 @@ TEST(transaction_with_a_nested_write_is_not_retried)
     pawl_txn_nest(t, nested);
     fake_respond_with(&one, FAKE_TXN, FAKE_DROP, GRPC_OK, nullptr);
     fake_respond_with(&one, FAKE_TXN, FAKE_FAIL, GRPC_NOT_FOUND, "retried");
-    ck_assert_int_eq(pawl_txn_commit(p, t, nullptr, nullptr), PAWL_MAYBE_APPLIED);
+    ck_assert_int_eq(pawl_txn_commit(p, t, nullptr, nullptr),
+                     PAWL_MAYBE_APPLIED);
     pawl_txn_free(nested);
     pawl_txn_free(t);
 }
@@ -360,7 +361,8 @@ TEST(transaction_is_retried_only_if_it_reads)
     ck_assert_int_eq(pawl_txn_commit(p, t, nullptr, nullptr), PAWL_OK);
     pawl_txn_put(t, pawl_text("a"), pawl_text("1"), nullptr);
     fake_respond_with(&two, FAKE_TXN, FAKE_DROP, GRPC_OK, nullptr);
-    ck_assert_int_eq(pawl_txn_commit(p, t, nullptr, nullptr), PAWL_MAYBE_APPLIED);
+    ck_assert_int_eq(pawl_txn_commit(p, t, nullptr, nullptr),
+                     PAWL_MAYBE_APPLIED);
     pawl_txn_free(t);
 }
 
@@ -624,14 +626,16 @@ TEST(endpoint_status_uses_only_that_endpoint)
     ck_assert_uint_eq(r->leader, 2);
     ck_assert_str_eq(r->storageversion, "");
     pawl_free(r);
-    ck_assert_int_eq(ctl_call_endpoint(p, 1, "KV/Range", nullptr, nullptr), PAWL_OK);
+    ck_assert_int_eq(ctl_call_endpoint(p, 1, "KV/Range", nullptr, nullptr),
+                     PAWL_OK);
     ck_assert_uint_eq(fake_calls(&one, FAKE_STATUS), 0);
     ck_assert_uint_eq(fake_calls(&two, FAKE_STATUS), 1);
     ck_assert_uint_eq(fake_calls(&two, FAKE_RANGE), 1);
     ck_assert_int_eq(ctl_call_endpoint(p, 2, "Maintenance/Status", nullptr, &r),
                      PAWL_INVALID);
-    ck_assert_int_eq(ctl_call_endpoint(p, 2, "Cluster/MemberList", nullptr, nullptr),
-                     PAWL_INVALID);
+    ck_assert_int_eq(
+        ctl_call_endpoint(p, 2, "Cluster/MemberList", nullptr, nullptr),
+        PAWL_INVALID);
     ck_assert_str_eq(pawl_endpoint(p, 1), two.address);
     ck_assert_ptr_null(pawl_endpoint(p, 2));
 }

@@ -7,24 +7,13 @@
 #include "tests/suite.h"
 
 #define NO_LEADER                                                              \
-    {                                                                          \
-        GRPC_UNAVAILABLE, "etcdserver: no leader", true,                       \
-            .claim = RPC_OUTCOME_NONE                                          \
-    }
+    {GRPC_UNAVAILABLE, "etcdserver: no leader", true, .claim = RPC_OUTCOME_NONE}
 #define REFUSED                                                                \
-    {                                                                          \
-        GRPC_UNAVAILABLE, "Connection refused", false,                         \
-            .claim = RPC_OUTCOME_NONE                                          \
-    }
+    {GRPC_UNAVAILABLE, "Connection refused", false, .claim = RPC_OUTCOME_NONE}
 #define TIMEOUT                                                                \
-    {                                                                          \
-        GRPC_DEADLINE_EXCEEDED, "context deadline exceeded", true,             \
-            .claim = RPC_OUTCOME_NONE                                          \
-    }
-#define WITHOUT_TEXT                                                           \
-    {                                                                          \
-        GRPC_INTERNAL, "", true, .claim = RPC_OUTCOME_NONE                     \
-    }
+    {GRPC_DEADLINE_EXCEEDED, "context deadline exceeded", true,                \
+     .claim = RPC_OUTCOME_NONE}
+#define WITHOUT_TEXT {GRPC_INTERNAL, "", true, .claim = RPC_OUTCOME_NONE}
 
 static const struct {
     struct {

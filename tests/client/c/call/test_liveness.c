@@ -86,7 +86,8 @@ TEST(busy_member_keeps_its_call_and_gets_ever_fewer_health_checks)
 TEST(member_that_was_left_gets_a_longer_wait)
 {
     fake_respond_with(&one, FAKE_PUT, FAKE_NO_RESPONSE, GRPC_OK, nullptr);
-    fake_respond_with(&one, FAKE_HEALTH_CHECK, FAKE_NO_RESPONSE, GRPC_OK, nullptr);
+    fake_respond_with(&one, FAKE_HEALTH_CHECK, FAKE_NO_RESPONSE, GRPC_OK,
+                      nullptr);
     ck_assert_uint_eq(time_put(), LEAVE_MS);
     p->breakers[0] = (struct breaker){};
     p->current = 0;

@@ -74,8 +74,8 @@ TEST(a_wait_for_a_lock_outlasts_several_restarts)
                           INVALID);
     }
     fake_set_ttl(&f, 60);
-    ck_assert_msg(pawl_lock_hold(p, pawl_text("l"), nullptr, &h) == PAWL_OK, "%s",
-                  pawl_error(p));
+    ck_assert_msg(pawl_lock_hold(p, pawl_text("l"), nullptr, &h) == PAWL_OK,
+                  "%s", pawl_error(p));
     ck_assert_uint_eq(fake_calls(&f, FAKE_LOGIN), 4);
     ck_assert_int_eq(pawl_hold_release(p, h), PAWL_OK);
 }
@@ -104,8 +104,8 @@ TEST(waiters_that_start_together_share_one_login)
 
     pawl_set_call_timeout(p, 600000);
     for (size_t i = 0; i < ARRAY_LENGTH(w); i++) {
-        ck_assert_int_eq(pawl_lock_hold_start(p, pawl_text("l"), nullptr, &w[i]),
-                         PAWL_OK);
+        ck_assert_int_eq(
+            pawl_lock_hold_start(p, pawl_text("l"), nullptr, &w[i]), PAWL_OK);
     }
     for (size_t i = 0; i < ARRAY_LENGTH(w); i++) {
         ck_assert(pawl_waiter_wait(w[i], -1));

@@ -98,8 +98,8 @@ static const struct {
      NO, PAWL_DENIED, NO, ""},
     {GRPC_UNIMPLEMENTED, "unknown service pawl.v1.Lock", YES, PAWL_UNSUPPORTED,
      NO, PAWL_UNSUPPORTED, NO, ""},
-    {GRPC_FAILED_PRECONDITION, nullptr, YES, PAWL_REJECTED, NO, PAWL_REJECTED, NO,
-     "no text at all"},
+    {GRPC_FAILED_PRECONDITION, nullptr, YES, PAWL_REJECTED, NO, PAWL_REJECTED,
+     NO, "no text at all"},
 };
 
 TEST(attempt_results_decide_on_retries, .runs = ARRAY_LENGTH(table))

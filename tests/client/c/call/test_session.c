@@ -180,7 +180,8 @@ TEST(release_goes_on_without_its_ended_session)
 {
     ck_assert_int_eq(put(), PAWL_OK);
     fail_with(&one, FAKE_RELEASE, FAKE_FAIL, ST_SESSION_ENDED);
-    ck_assert_int_eq(pawl_lock_release(p, pawl_text("l/7"), 2, nullptr), PAWL_OK);
+    ck_assert_int_eq(pawl_lock_release(p, pawl_text("l/7"), 2, nullptr),
+                     PAWL_OK);
     ck_assert_sequences(&one, "s1/64 s1/128 ");
     ck_assert_uint_eq(fake_calls(&one, FAKE_RELEASE), 2);
 }
