@@ -48,11 +48,18 @@ extern "C" {
 #pragma GCC visibility push(default) /* the library exports these functions */
 #endif
 
+/* Only pawl's own build warns of a status that is discarded. */
+#ifdef PAWL_OWN_BUILD
+#define RAFT_NODISCARD [[nodiscard]]
+#else
+#define RAFT_NODISCARD
+#endif
+
 typedef uint64_t raft_id;    /* identifies a member; 0: none */
 typedef uint64_t raft_term;  /* the first term is 1 */
 typedef uint64_t raft_index; /* position in the log, from 1; 0: none */
 
-enum raft_status {
+enum RAFT_NODISCARD raft_status {
     RAFT_OK = 0,
     RAFT_NOT_LEADER, /* forward the request to raft_leader() */
     /*

@@ -49,7 +49,7 @@ CFLAGS := $(CFLAGS)
 WARN := -Wall -Wextra -Wconversion -Wshadow -Wstrict-prototypes \
 	-Wmissing-prototypes -Wvla
 # Since version 1.2.4, musl declares off64_t only with _LARGEFILE64_SOURCE.
-CPPFLAGS_ALL := -D_GNU_SOURCE -D_LARGEFILE64_SOURCE -DPAWL_VERSION=\"$(VERSION)\" \
+CPPFLAGS_ALL := -D_GNU_SOURCE -D_LARGEFILE64_SOURCE -DPAWL_OWN_BUILD -DPAWL_VERSION=\"$(VERSION)\" \
 	-I. -isystem $(B)/gen $(PKG_CFLAGS) $(CPPFLAGS)
 CFLAGS_ALL := -std=c23 -fno-plt $(WARN) $(CFLAGS) $(SAN)
 LDFLAGS_ALL := -Wl,--as-needed $(LDFLAGS) $(SAN)

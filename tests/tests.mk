@@ -81,6 +81,8 @@ $(B)/tests/%.o: EXTRA_CFLAGS = $(CHECK_CFLAGS)
 # Test files are not optimised: that would take four times as long, and their own code runs only
 # briefly.
 $(TESTS:=.o): EXTRA_CFLAGS = $(CHECK_CFLAGS) -O0
+# These tests use the same fixture functions to build a state and to check a command's status.
+$(B)/tests/server/%.o: private CFLAGS_ALL += -Wno-unused-result
 $(RAFT_SLOW_A): $(RAFT_SRC:%.c=$(B)/slow/%.o)
 
 # scripts/reference needs only the help of pawld. This copy saves the minutes that link-time

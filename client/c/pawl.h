@@ -85,9 +85,16 @@ extern "C" {
 #define PAWL_API
 #endif
 
+/* Only pawl's own build warns of a status that is discarded. */
+#ifdef PAWL_OWN_BUILD
+#define PAWL_NODISCARD [[nodiscard]]
+#else
+#define PAWL_NODISCARD
+#endif
+
 /* ---- status -------------------------------------------------------------- */
 
-enum pawl_status {
+enum PAWL_NODISCARD pawl_status {
     PAWL_OK = 0,
     PAWL_INVALID = 1,      /* the request or an option is wrong */
     PAWL_NOT_FOUND = 2,    /* no such lease; ignore_value or

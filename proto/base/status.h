@@ -307,7 +307,7 @@ enum status_class {
       "see 'pawlctl doctor'")
 
 #define STATUS_ENUM(name, code, class, text) ST_##name,
-enum status { STATUS_TABLE(STATUS_ENUM) STATUS_COUNT };
+enum [[nodiscard]] status { STATUS_TABLE(STATUS_ENUM) STATUS_COUNT };
 #undef STATUS_ENUM
 
 const char *status_name(enum status st); /* such as "FENCED" */

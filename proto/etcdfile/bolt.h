@@ -33,7 +33,7 @@ bool bolt_open(struct bolt *b, struct slice file);
 /* key and value point into the file. Return false to end the walk. */
 typedef bool bolt_visit(void *context, struct slice key, struct slice value);
 
-enum bolt_status {
+enum [[nodiscard]] bolt_status {
     BOLT_OK,
     BOLT_STOPPED, /* visit has returned false */
     BOLT_NO_BUCKET,

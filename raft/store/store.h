@@ -36,7 +36,7 @@ extern "C" {
 
 struct raft_store;
 
-enum raft_store_status {
+enum RAFT_NODISCARD raft_store_status {
     RAFT_STORE_OK = 0,
     RAFT_STORE_IO,       /* a read, write or sync failed */
     RAFT_STORE_FULL,     /* no space left; nothing was changed */

@@ -50,7 +50,7 @@ void log_line(enum log_level level, const char *format, ...)
  * exit status 1. Only the log is flushed, for at most a second; the next start
  * recovers.
  */
-void log_die(const char *format, ...)
-    __attribute__((format(printf, 1, 2), noreturn));
+[[noreturn]] void log_die(const char *format, ...)
+    __attribute__((format(printf, 1, 2)));
 
 #endif

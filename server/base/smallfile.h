@@ -9,7 +9,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-enum smallfile_status {
+enum [[nodiscard]] smallfile_status {
     SMALLFILE_OK,
     SMALLFILE_NONE,    /* there is no such file */
     SMALLFILE_CORRUPT, /* wrong checksum, or the file has another `kind` */

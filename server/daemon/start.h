@@ -34,7 +34,7 @@ struct peer_key;
 /* Call start_step() at least this often. */
 #define START_STEP_MS JOIN_STEP_MS
 
-enum start_status {
+enum [[nodiscard]] start_status {
     START_WAITING,
     START_IDENTIFIED,
     START_READY,

@@ -31,7 +31,7 @@ struct join_config {
     struct bootstrap_marker restored; /* its revision is 0 without a restore */
 };
 
-enum join_outcome {
+enum [[nodiscard]] join_outcome {
     JOIN_WAITING,
     JOIN_DONE,
     JOIN_REMOVED, /* this initial member was removed from its cluster */

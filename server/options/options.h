@@ -108,7 +108,7 @@ struct options {
     uint64_t member_id;       /* the id of this member, found by --name */
 };
 
-enum options_result { OPTIONS_RUN, OPTIONS_DONE, OPTIONS_BAD };
+enum [[nodiscard]] options_result { OPTIONS_RUN, OPTIONS_DONE, OPTIONS_BAD };
 
 /*
  * Read flags, environment and configuration file. Flags take precedence over

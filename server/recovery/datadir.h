@@ -39,7 +39,7 @@
  * With one of the last three statuses, the member cannot start, and error has
  * the message for the operator.
  */
-enum datadir_status {
+enum [[nodiscard]] datadir_status {
     DATADIR_OK,
     DATADIR_CORRUPT, /* raft.db must be repaired; corruption has the reason */
     DATADIR_REMOVED, /* the member was permanently removed from its cluster */

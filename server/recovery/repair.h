@@ -29,7 +29,7 @@ struct repair_config {
     unsigned election_ms;
 };
 
-enum repair_result {
+enum [[nodiscard]] repair_result {
     REPAIR_FETCHING,
     REPAIR_DONE,    /* the salvage is complete, or was given up */
     REPAIR_REMOVED, /* this member was removed from its cluster */

@@ -19,7 +19,7 @@ struct salvage_options {
 };
 
 /* These are the exit statuses of the program. */
-enum salvage_status {
+enum [[nodiscard]] salvage_status {
     SALVAGE_OK = 0,     /* the backup is written */
     SALVAGE_FAILED = 1, /* log_die() has terminated the process */
     SALVAGE_USAGE = 2,

@@ -27,7 +27,7 @@ struct applier;
 
 struct changeset; /* changeset.h */
 
-enum statedb_status {
+enum [[nodiscard]] statedb_status {
     STATEDB_OK = 0,
     STATEDB_IO,
     STATEDB_FULL, /* no space left; the call may be retried */

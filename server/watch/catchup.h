@@ -51,7 +51,7 @@ struct catchup *catchup_new(const struct catchup_config *config);
 /* After this call, on_fetched is not called any more. cu may be NULL. */
 void catchup_free(struct catchup *cu);
 
-enum catchup_result {
+enum [[nodiscard]] catchup_result {
     CATCHUP_MORE,     /* not complete: take the next step */
     CATCHUP_FETCHING, /* take the next step after on_fetched */
     CATCHUP_BATCH,    /* *batch is to be sent; valid until the next call */

@@ -822,7 +822,7 @@ void cluster_settle(struct cluster *c)
             if (is_held(c, &c->packets[i].message)) {
                 i++;
             } else {
-                cluster_deliver(c, i);
+                (void)cluster_deliver(c, i);
                 moved = true;
             }
         }

@@ -431,7 +431,7 @@ static void do_deliver(struct script *s, const struct command *c)
 
     if (strcmp(word(s, c, 1), "all") == 0) {
         for (size_t n = k->n_packets; n > 0; n--) {
-            cluster_deliver(k, 0);
+            (void)cluster_deliver(k, 0);
         }
         return;
     }
@@ -446,7 +446,7 @@ static void do_deliver(struct script *s, const struct command *c)
     } else if (strcmp(c->words[0], "lose") == 0) {
         cluster_lose(k, i);
     } else {
-        cluster_deliver(k, i);
+        (void)cluster_deliver(k, i);
     }
 }
 

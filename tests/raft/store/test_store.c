@@ -460,7 +460,7 @@ TEST(D2_restored_log_has_valid_checksums)
     append(1, 5, 1);
     restore(50, 2, 4);
     tamper("UPDATE cut SET term = 3");
-    open_as(1, 2, false);
+    (void)open_as(1, 2, false);
     ck_assert_ptr_null(store);
     ck_assert_ptr_nonnull(strstr(error, "corrupt"));
 }
