@@ -3,6 +3,7 @@
  */
 #include "raft/base.h"
 
+#include <stdckdint.h>
 #include <stdlib.h>
 
 void *raft_mem_alloc(size_t n, size_t size)
@@ -17,10 +18,12 @@ void *raft_mem_alloc(size_t n, size_t size)
 
 void *raft_mem_realloc(void *old, size_t n, size_t size)
 {
+    size_t bytes;
+    bool overflows = ckd_mul(&bytes, n, size);
     void *p;
 
-    ASSERT(size > 0 && n <= SIZE_MAX / size);
-    p = realloc(old, n > 0 ? n * size : 1);
+    ASSERT(size > 0 && !overflows);
+    p = realloc(old, bytes > 0 ? bytes : 1);
     if (p == nullptr) {
         abort();
     }

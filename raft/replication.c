@@ -7,6 +7,8 @@
  * message points into the log. Appends do not wait for the leader's own disk
  * (§10.2.1): it counts itself when its entries are synced.
  */
+#include <stdckdint.h>
+
 #include "raft/internal.h"
 
 /* The time after which appends_are_blocked() is true, in election timeouts. */
@@ -521,8 +523,9 @@ static bool entry_is_valid(const struct raft_entry *e)
 bool replication_append_is_valid(const struct raft_message *m)
 {
     raft_term term = m->log_term;
+    raft_index last_index;
 
-    if (m->log_index > UINT64_MAX - m->n_entries ||
+    if (ckd_add(&last_index, m->log_index, m->n_entries) ||
         (m->n_entries > 0 && m->entries == nullptr)) {
         return false;
     }

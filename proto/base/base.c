@@ -5,6 +5,7 @@
 
 #include <malloc.h>
 #include <stdarg.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -25,10 +26,12 @@ void *mem_alloc(size_t n, size_t size)
 
 void *mem_realloc(void *old, size_t n, size_t size)
 {
+    size_t bytes;
+    bool overflows = ckd_mul(&bytes, n, size);
     void *p;
 
-    ASSERT(size > 0 && n <= SIZE_MAX / size);
-    p = realloc(old, n > 0 ? n * size : 1);
+    ASSERT(size > 0 && !overflows);
+    p = realloc(old, bytes > 0 ? bytes : 1);
     if (p == nullptr) {
         abort();
     }

@@ -5,6 +5,7 @@
 
 #include <openssl/asn1.h>
 #include <stdarg.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -36,8 +37,7 @@ bool text_to_number(struct slice text, unsigned base, uint64_t *number)
         unsigned c = text.data[i];
         unsigned digit = c <= '9' ? c - '0' : c >= 'a' ? c - 'a' + 10 : base;
 
-        if (digit >= base || __builtin_mul_overflow(n, base, &n) ||
-            __builtin_add_overflow(n, digit, &n)) {
+        if (digit >= base || ckd_mul(&n, n, base) || ckd_add(&n, n, digit)) {
             return false;
         }
     }

@@ -3,6 +3,7 @@
  * that go in and out.
  */
 #include <malloc.h>
+#include <stdckdint.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -275,8 +276,11 @@ static void *alloc_cb(size_t size, void *connection)
 
 static void *calloc_cb(size_t n, size_t size, void *connection)
 {
-    ASSERT(size == 0 || n <= SIZE_MAX / size);
-    return memset(alloc_cb(n * size, connection), 0, n * size);
+    size_t bytes;
+    bool overflows = ckd_mul(&bytes, n, size);
+
+    ASSERT(!overflows);
+    return memset(alloc_cb(bytes, connection), 0, bytes);
 }
 
 static void free_cb(void *block, void *connection)

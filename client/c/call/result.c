@@ -4,6 +4,7 @@
  */
 #include "client/c/call/result.h"
 
+#include <stdckdint.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -38,8 +39,11 @@ void pawl_free(void *result)
 
 void *result_alloc(void *result, size_t n, size_t size)
 {
-    ASSERT(size > 0 && n <= SIZE_MAX / size);
-    return arena_alloc(&result_of(result)->arena, n * size);
+    size_t bytes;
+    bool overflows = ckd_mul(&bytes, n, size);
+
+    ASSERT(size > 0 && !overflows);
+    return arena_alloc(&result_of(result)->arena, bytes);
 }
 
 struct pawl_bytes result_bytes(void *result, ProtobufCBinaryData from)
