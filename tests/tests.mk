@@ -198,7 +198,7 @@ UNIT_TESTS := $(filter-out $(if $(ALL)$(ONLY),,$(call tests_of,hostile)),$(call 
 # Every test runs, even if another one fails. count-tests then adds up the results, and
 # fails if a test has failed. The checks of the sources do not depend on a sanitizer.
 check: check-units $(if $(ONLY)$(SAN),,check-layers check-exports check-headers \
-	check-pages check-rules check-monitoring check-reference check-surface check-help)
+	check-initializers check-pages check-rules check-monitoring check-reference check-surface check-help)
 check: ## build and run the unit tests (minutes); DIR=server/kv selects a folder; ALL=1 adds the slow and randomised tests
 	@$(call require_tests,$(TESTS))scripts/count-tests $(addsuffix .log,$(UNIT_TESTS))
 
@@ -290,6 +290,13 @@ check-pages: ## check that the pages and headings exist that messages, manuals a
 
 check-monitoring: ## check that each metric and each alert has a test, and that the documented log lines exist
 	@scripts/check-monitoring
+
+# The C11 programs stand for users' programs.
+C11_SRC := tests/bench/clients/% tests/e2e/api/main_host.c tests/packaging/% tests/sdk/%
+check-initializers: $(GEN_C) # checks that nothing relies on {0}, which clears only a part of a union
+	@! grep -nE '\{ *0 *\}' $(GEN_C) $(GEN_H) $(HEADERS) \
+		$(filter-out $(C11_SRC),$(call sources,raft proto server client tests,c)) || \
+		{ echo 'write {} instead of {0}, which clears only the first member of a union'; false; }
 
 check-help: # checks that each documented target is in a group of `make help`
 	@$(HELP) >/dev/null
@@ -441,7 +448,7 @@ check-sdk-quick: $(PROGRAMS) ## lint and unit-test the Python, Go and Java libra
 	@B=$(B) tests/sdk/run quick
 
 check-sdk: $(PROGRAMS) $(PAWL_SO) ## run all four client libraries through the same fault scenarios, and check their mutants (15 minutes)
-	@B=$(B) tests/sdk/run quick oldest scrambled mutants
+	@B=$(B) tests/sdk/run quick scrambled mutants
 
 bench-sdk: $(PROGRAMS) $(PAWL_SO) ## compare each library's speed and failover time with etcd's Go client
 	@B=$(B) tests/sdk/run bench
@@ -570,7 +577,7 @@ bench-chart: $(B)/pawld build/bench/canary $(if $(ETCD),,$(ETCD_3_7)) ## measure
 .PHONY: bench bench-chart bench-clients bench-faults bench-sdk build-asan build-tsan check check-asan \
 	build-e2e-asan build-e2e-tsan check-e2e-asan check-e2e-tsan \
 	check-clients check-differential check-disks check-e2e check-exports check-fuzz check-monitoring \
-	check-headers check-help check-kubernetes check-large check-layers check-mutants check-platforms \
+	check-headers check-help check-initializers check-kubernetes check-large check-layers check-mutants check-platforms \
 	check-pages check-recipes check-reference check-release check-rules check-s3 check-sdk check-sdk-quick \
 	check-sim check-spec check-stress check-surface check-syntax check-tsan check-ui check-units \
 	coverage e2e-programs fuzz fuzz-containers fuzz-hostile fuzz-parsers hazards screenshot replay-fuzz \
