@@ -184,7 +184,7 @@ site: $(MKDOCS)/installed ## build the documentation site in build/site/; fails 
 		--config-file docs/site/mkdocs.yml --site-dir $(abspath $(OUT_PREFIX)build/site)
 
 $(MKDOCS)/installed: docs/site/requirements.txt
-	@python3 -c 'import ensurepip' 2>/dev/null || scripts/deps --venv
+	@scripts/deps --python
 	python3 -m venv --clear $(@D)
 	$(@D)/bin/pip install --quiet --disable-pip-version-check --requirement $<
 	@touch $@

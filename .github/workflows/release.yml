@@ -24,6 +24,7 @@ jobs:
         with:
           persist-credentials: false
       - run: apt-get build-dep -y ./packaging
+      - run: scripts/deps # GCC 16
       - run: packaging/make-artefacts source deb
       - run: packaging/check-parser build/artefacts/*
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
@@ -58,12 +59,13 @@ jobs:
           path: build/artefacts/
 
   others:
-    runs-on: ubuntu-24.04 # has helm, Python, Java 17 and Maven
+    runs-on: ubuntu-24.04 # has helm
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
+      - run: scripts/deps --java --python
       - run: packaging/make-artefacts chart wheel jar
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:

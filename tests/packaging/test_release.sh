@@ -38,7 +38,7 @@ require "the names are set" capture packaging/set-names
 check "the new blocks stop at their first failure" capture env B=. tests/e2e/guides/test_pasting.sh
 require "the artefacts are built" capture packaging/make-artefacts portable chart wheel
 touch build/artefacts/{"pawl-$version.tar.gz","pawl-server_${version}_amd64.deb",pawl.jar}
-/usr/bin/python3 -m venv "$dir/venv"
+python3 -m venv "$dir/venv"
 PATH=$dir/venv/bin:$PATH
 require "the tools for the package index" capture pip install aiohttp msgspec pypiserver twine
 

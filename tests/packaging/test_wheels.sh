@@ -9,17 +9,19 @@ B=. test_begin
 root=$dir/root
 tarball=build/tarballs/pawl-$(cat VERSION)-linux-$(uname -m).tar.gz
 mkdir -p "$root"/{library,programs} "$dir/again"
-require "a system with Python" capture tests/packaging/make-bare "$root" python3-venv
+require "a minimal system" capture tests/packaging/make-bare "$root"
+require "the Python that the library requires" \
+    capture micromamba create -y -p "$root/opt/python" -c conda-forge "python=$(<.python-version)"
 require "the wheel of the programs" capture packaging/make-wheel "$tarball" "$root/programs"
 quietly packaging/make-wheel "$tarball" "$dir/again"
 check "a second build is identical" diff -r "$root/programs" "$dir/again"
-/usr/bin/python3 -m venv "$dir/venv"
+python3 -m venv "$dir/venv"
 require "the wheels of the library and of pytest" \
     capture "$dir/venv/bin/pip" wheel --wheel-dir "$root/library" ./client/python pytest
 
 as_user() { # SCRIPT
     unshare --pid --fork --mount-proc="$root/proc" chroot --userspec 1234:1234 "$root" \
-        env -i HOME=/home/user PATH=/usr/bin sh -ec "cd; $1"
+        env -i HOME=/home/user PATH=/opt/python/bin:/usr/bin sh -ec "cd; $1"
 }
 install -d -o 1234 "$root/home/user"
 cat >"$root/home/user/test_lock.py" <<'END'
@@ -29,7 +31,7 @@ def test_fenced_write(pawl_client):
     assert [change.text for change in pawl_client.history("reports/today")] == ["done"]
 END
 
-# Python and apt themselves need some of pawl's libraries, such as OpenSSL.
+# apt itself needs some of pawl's libraries, such as OpenSSL.
 check "the system lacks a compiler and pawl's other libraries" \
     prints_no_line 'bin/(cc|gcc|clang)$|lib(event|nghttp2|protobuf|json-c|yaml).*\.so' find "$root/usr"
 require "pip installs the library" \
