@@ -16,7 +16,7 @@ MOVED_BOUNDARIES = {"<": "<=", "<=": "<", ">": ">=", ">=": ">"}
 # No unit test is expected to notice a missing assertion, log line, error text, metric or free().
 # Calls such as waiter_free() are not in this list, because they also unlink or cancel things.
 IGNORED_CALLS = [
-    r"ASSERT\w*|_Static_assert|abort|check_all(?=\(r\))",  # the last is that of raft/check.c
+    r"ASSERT\w*|static_assert|abort|check_all(?=\(r\))",  # the last is that of raft/check.c
     r"log_line|log_bad_credentials|caller_log_\w+|warnlimit_\w+",
     r"rpc_call_set_detail|arena_printf|histogram_add",
     r"__builtin_prefetch|va_\w+",
@@ -58,8 +58,8 @@ def is_ignored(node):
         return text_of(node.prev_sibling) == "log_die"
     if node.type in ("call_expression", "expression_statement"):
         return bool(IGNORED.match(text_of(node)) or re.fullmatch(r"\(void\)\w+;", text_of(node)))
-    if node.type == "declaration":  # A static initialiser must be constant.
-        return text_of(node).startswith("static")
+    if node.type == "declaration":  # These initialisers must be constant.
+        return any(text_of(child) in ("static", "constexpr") for child in node.children)
     return node.type.startswith("preproc")
 
 
@@ -139,5 +139,7 @@ class Rewriter:
 
 def instrument(file, source, mutants):
     """Return the new bytes of a source file, and append its mutants to the list."""
+    # The parser would take the body of such a type for a function's. Only warnings depend on it.
+    source = re.sub(rb"\b(enum|struct) \[\[nodiscard\]\]", rb"\1", source)
     code = Rewriter(file, source, mutants).rewrite(PARSER.parse(source).root_node, False)
     return f'#include "tests/mutation/switch.h"\n#line 1\n{code}'.encode()

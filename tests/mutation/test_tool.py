@@ -38,6 +38,29 @@ class InstrumentTest(unittest.TestCase):
         source = 'void f(int x) { (void)x; ASSERT(x > 0); if (x) { log_line(1, "x"); free(p); } }'
         self.assertEqual(changes_in(source), [])
 
+    def test_constant_expressions_are_not_mutated(self):
+        source = """void f() {
+            static_assert(A < B);
+            constexpr int a = A < B;
+            thread_local static int b = A < B;
+        }"""
+        self.assertEqual(changes_in(source), [])
+
+    def test_nodiscard_type_is_not_taken_for_a_function(self):
+        source = """
+            enum [[nodiscard]] status { OK, BAD = A < B };
+            typedef enum [[nodiscard]] { YES, NO } answer_t;
+            struct [[nodiscard]] result { char text[A < B ? A : B]; };
+            [[nodiscard]] enum status f() { g(); return OK; }"""
+        self.assertEqual(changes_in(source), ["delete: g();"])
+
+    def test_null_pointers_empty_initialisers_and_checked_sums_are_mutated(self):
+        source = "void f() { if (ckd_add(&n, a, b)) { *p = (struct s){}; p = nullptr; } }"
+        self.assertEqual(
+            changes_in(source),
+            ["negate: (ckd_add(&n, a, b))", "delete: *p = (struct s){};", "delete: p = nullptr;"],
+        )
+
 
 class RunnerTest(unittest.TestCase):
     def setUp(self):
