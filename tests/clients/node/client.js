@@ -34,7 +34,9 @@ function cluster(command) {
 // the last of the list first.
 ConnectionPool.deterministicOrder = true
 function connect(first = endpoints[0], options = identity('root', 'root')) {
-    const hosts = [...endpoints.filter((e) => e !== first), first]
+    // gRPC sends the host as the TLS server name, and Node.js rejects an IP address there.
+    const withName = (endpoint) => endpoint.replace('127.0.0.1', 'localhost')
+    const hosts = [...endpoints.filter((e) => e !== first), first].map(withName)
     // With gRPC's shared connections, one client's wait to reconnect would fail the others too.
     const grpcOptions = { 'grpc.use_local_subchannel_pool': 1 }
     return new Etcd3({ hosts, grpcOptions, ...options })
