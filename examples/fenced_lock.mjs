@@ -1,4 +1,4 @@
-// A job under a fenced lock, with only fetch() and pawl's JSON API. It needs Node.js 20 or later.
+// A job under a fenced lock, with only fetch() and pawl's JSON API. It needs Node.js 26 or later.
 //
 //     node fenced_lock.mjs [URL [PARTS]]
 //
