@@ -4,6 +4,9 @@
     <groupId>pawl</groupId>
     <artifactId>clients-java</artifactId>
     <version>1</version>
+    <properties>
+        <maven.compiler.release>25</maven.compiler.release>
+    </properties>
     <dependencies>
         <dependency>
             <groupId>io.etcd</groupId>
@@ -13,8 +16,16 @@
         <dependency>
             <groupId>org.slf4j</groupId>
             <artifactId>slf4j-simple</artifactId>
-            <version>2.0.17</version>
+            <version>2.0.20</version>
             <scope>runtime</scope>
         </dependency>
     </dependencies>
+    <build>
+        <plugins>
+            <plugin>
+                <artifactId>maven-dependency-plugin</artifactId>
+                <version>3.11.0</version>
+            </plugin>
+        </plugins>
+    </build>
 </project>
