@@ -23,15 +23,6 @@ import (
 	storagetesting "k8s.io/apiserver/pkg/storage/testing"
 )
 
-// NewTestConfig returns a configuration with free ports and a new data directory.
-func NewTestConfig(t testing.TB) *embed.Config {
-	cfg := embed.NewConfig()
-	cfg.Dir = t.TempDir()
-	cfg.ListenClientUrls = []url.URL{freeURL(t)}
-	cfg.ListenPeerUrls = []url.URL{freeURL(t)}
-	return cfg
-}
-
 func freeURL(t testing.TB) url.URL {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -41,12 +32,16 @@ func freeURL(t testing.TB) url.URL {
 	return url.URL{Scheme: "http", Host: l.Addr().String()}
 }
 
-// RunEtcd starts pawld with what the tests set in cfg, and returns a client of it.
-// pawld ends with the test.
-func RunEtcd(t testing.TB, cfg *embed.Config) *kubernetes.Client {
+// RunEtcd starts pawld with free ports, a new data directory and the given settings,
+// and returns a client of it. pawld ends with the test.
+func RunEtcd(t testing.TB, settings ...func(*embed.Config)) *kubernetes.Client {
 	t.Helper()
-	if cfg == nil {
-		cfg = NewTestConfig(t)
+	cfg := embed.NewConfig()
+	cfg.Dir = t.TempDir()
+	cfg.ListenClientUrls = []url.URL{freeURL(t)}
+	cfg.ListenPeerUrls = []url.URL{freeURL(t)}
+	for _, set := range settings {
+		set(cfg)
 	}
 	log, err := os.Create(filepath.Join(t.TempDir(), "pawld.log"))
 	if err != nil {
