@@ -27,10 +27,10 @@ func newSession(t *testing.T, c *clientv3.Client, ttl int) *concurrency.Session 
 // together runs f n times at once and returns the first error.
 func together(n int, f func(i int) error) (first error) {
 	errs := make(chan error, n)
-	for i := 0; i < n; i++ {
+	for i := range n {
 		go func() { errs <- f(i) }()
 	}
-	for i := 0; i < n; i++ {
+	for range n {
 		if err := <-errs; err != nil && first == nil {
 			first = err
 		}
@@ -68,7 +68,7 @@ func TestMutexExcludes(t *testing.T) {
 		}
 		defer s.Close()
 		m := concurrency.NewMutex(s, p+"lock")
-		for i := 0; i < 10; i++ {
+		for range 10 {
 			if err := m.Lock(ctx); err != nil {
 				return err
 			}
@@ -145,7 +145,7 @@ func TestElection(t *testing.T) {
 func TestSTM(t *testing.T) {
 	ctx, _, p := withClient(t)
 	c := newClient(t, members()[0])
-	for i := 0; i < 5; i++ {
+	for i := range 5 {
 		put(ctx, t, c, p+strconv.Itoa(i), "100")
 	}
 	for name, level := range map[string]concurrency.Isolation{
@@ -155,7 +155,7 @@ func TestSTM(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			must(t, together(8, func(i int) error {
-				for j := 0; j < 10; j++ {
+				for j := range 10 {
 					from, to := p+strconv.Itoa((i+j)%5), p+strconv.Itoa((i+2*j+1)%5)
 					_, err := concurrency.NewSTM(c, func(s concurrency.STM) error {
 						a, _ := strconv.Atoi(s.Get(from))
@@ -210,7 +210,7 @@ func TestLeasing(t *testing.T) {
 	defer closeTwo()
 	for i := 1; i <= 20; i++ {
 		put(ctx, t, two, p+"k", strconv.Itoa(i))
-		for j := 0; j < 3; j++ {
+		for range 3 {
 			r, err := one.Get(ctx, p+"k")
 			must(t, err)
 			equal(t, "value", number(r), i)
@@ -247,7 +247,7 @@ func TestOrdering(t *testing.T) {
 
 func TestMirror(t *testing.T) {
 	ctx, c, p := withClient(t)
-	for i := 0; i < 2500; i++ { // the syncer reads 1000 at a time
+	for i := range 2500 { // the syncer reads 1000 at a time
 		put(ctx, t, c, fmt.Sprintf("%s%04d", p, i), "v")
 	}
 	syncer := mirror.NewSyncer(c, p, 0)
@@ -282,7 +282,7 @@ func TestRecipes(t *testing.T) {
 		var lock sync.Mutex
 		seen := map[string]int{}
 		must(t, together(8, func(i int) error {
-			for j := 0; j < 20; j++ {
+			for j := range 20 {
 				if i < 4 {
 					if err := q.Enqueue(fmt.Sprint(i, j)); err != nil {
 						return err

@@ -59,11 +59,9 @@ func TestKilledLeaders(t *testing.T) {
 	var w [writers]writer
 	for i := range w {
 		w[i].acknowledged = map[string]int64{}
-		all.Add(1)
-		go func() {
+		all.Go(func() {
 			w[i].run(writing, c, fmt.Sprint(p, "k", i))
-			all.Done()
-		}()
+		})
 	}
 	// goOn waits until each writer had n more acknowledgements.
 	goOn := func(n int64) {
@@ -75,7 +73,7 @@ func TestKilledLeaders(t *testing.T) {
 		}
 	}
 	goOn(20)
-	for i := 0; i < 3; i++ {
+	for range 3 {
 		killed := cluster(t, "kill-leader")
 		goOn(20)
 		cluster(t, "restart")

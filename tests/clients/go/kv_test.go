@@ -69,9 +69,9 @@ func TestRange(t *testing.T) {
 func TestRangeStream(t *testing.T) {
 	ctx, c, p := withClient(t)
 	value := strings.Repeat("v", 5000)
-	for i := 0; i < 20; i++ {
+	for i := range 20 {
 		var ops []clientv3.Op
-		for j := 0; j < 100; j++ {
+		for j := range 100 {
 			ops = append(ops, clientv3.OpPut(fmt.Sprintf("%s%04d", p, 100*i+j), value))
 		}
 		_, err := c.Txn(ctx).Then(ops...).Commit()
@@ -173,7 +173,7 @@ func TestErrors(t *testing.T) {
 }
 
 func make129(p string) (ops []clientv3.Op) {
-	for i := 0; i < 129; i++ {
+	for range 129 {
 		ops = append(ops, clientv3.OpGet(p))
 	}
 	return ops
@@ -239,7 +239,7 @@ func TestBalancer(t *testing.T) {
 	ctx := withDeadline(t)
 	c := newClient(t, "127.0.0.1:1", members()[1], members()[2])
 	answered := map[uint64]bool{}
-	for i := 0; i < 20; i++ {
+	for range 20 {
 		r, err := c.Put(ctx, t.Name(), "v")
 		must(t, err)
 		answered[r.Header.MemberId] = true

@@ -92,11 +92,11 @@ func TestWatchFragments(t *testing.T) {
 	ctx, c, p := withClient(t)
 	value := strings.Repeat("v", 14000)
 	var ops []clientv3.Op
-	for i := 0; i < 100; i++ {
+	for i := range 100 {
 		ops = append(ops, clientv3.OpPut(fmt.Sprintf("%s%02d", p, i), value))
 	}
 	var first int64
-	for i := 0; i < 3; i++ {
+	for i := range 3 {
 		r, err := c.Txn(ctx).Then(ops...).Commit()
 		must(t, err)
 		if i == 0 {
@@ -122,7 +122,7 @@ func TestThousandWatches(t *testing.T) {
 	ctx, c, p := withClient(t)
 	first := put(ctx, t, c, p+"first", "")
 	var watches []clientv3.WatchChan
-	for i := 0; i < 1000; i++ {
+	for i := range 1000 {
 		watches = append(watches, c.Watch(ctx, fmt.Sprintf("%s%d", p, i),
 			clientv3.WithRev(first)))
 	}
