@@ -31,13 +31,13 @@ jobs:
           persist-credentials: false
           fetch-depth: 0 # the linters compare with the previous release
       # Debian's Go is too old for etcd's client.
-      - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
+      - uses: actions/setup-go@d8cbb8045d7f43706b9177cceb36c1f91a6644d5 # v7.1.0
         with:
           go-version-file: client/go/go.mod
       - run: .ci/run --${{ matrix.mode }}
       - name: Keep the logs
         if: failure()
-        uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+        uses: actions/upload-artifact@cf430e030ddbb5b0abf93d22962f4752f3646cd9 # v7.0.2
         with:
           name: logs-${{ matrix.mode }}
           path: build/**/*.log
@@ -79,13 +79,13 @@ jobs:
         with:
           persist-credentials: false
       # Go builds etcd for the differential test, and etcd's robustness tests.
-      - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
+      - uses: actions/setup-go@d8cbb8045d7f43706b9177cceb36c1f91a6644d5 # v7.1.0
         with:
           go-version-file: tests/bench/etcd/go.mod
       - run: make search TIME=4h
       - name: Keep the findings
         if: failure()
-        uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+        uses: actions/upload-artifact@cf430e030ddbb5b0abf93d22962f4752f3646cd9 # v7.0.2
         with:
           name: findings
           path: |
