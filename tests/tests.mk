@@ -1,8 +1,8 @@
 # The test programs, and the targets that run them; a part of the Makefile.
 
 # ---- sources -----------------------------------------------------------------
-# The headers of tests/spec/ need bounds from the file that includes them.
-HEADERS := $(filter-out tests/spec/%,$(call sources,raft proto server client tests,h))
+# The headers of tests/spec/ need bounds from the file that includes them. musl.h needs musl.
+HEADERS := $(filter-out tests/spec/% tests/platforms/%,$(call sources,raft proto server client tests,h))
 CORE_SRC := $(wildcard raft/*.c)
 STATE_SRC := $(call sources,server/auth server/kv server/state,c)
 # The tests of raft/ use a build with ASSERT_SLOW, whose assertions scan the whole log.
@@ -309,11 +309,10 @@ check-syntax: $(B)/examples/tinylock.c.ok
 check-syntax: $(patsubst %,$(B)/%.ok,$(call sources,raft proto server client,c)) ## compile without generating code; CC=clang-22 B=build/clang
 
 # Debian has no libraries for musl, so this check cannot link. It takes the libraries' headers
-# from the system, and finds those of musl first. The macros replace glibc's <sys/cdefs.h>,
-# which Debian's <crypt.h> includes. musl's ioctl() takes a signed request, so its constants
-# would cause warnings.
+# from the system, and finds those of musl first. musl's ioctl() takes a signed request, so its
+# constants would cause warnings.
 MUSL_CPPFLAGS = -idirafter /usr/include -idirafter /usr/include/$(shell $(CC) -print-multiarch) \
-	-D_SYS_CDEFS_H -D__BEGIN_DECLS= -D__END_DECLS= -D__THROW=
+	-include tests/platforms/musl.h
 check-musl: ## check-syntax with the headers of musl instead of glibc
 	@scripts/deps musl-tools
 	+@REALGCC=gcc $(MAKE) --no-print-directory check-syntax CC=musl-gcc B=$(OUT_PREFIX)build/musl WERROR=-Werror \

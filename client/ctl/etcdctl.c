@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "proto/base/base.h"
+#include "proto/base/text.h"
 
 /* The exit statuses of etcdctl. */
 enum { ERROR = 1, BAD_CONNECTION = 2, INTERRUPTED = 5, BAD_ARGUMENTS = 128 };
@@ -61,8 +62,7 @@ static const struct convention *convention_of(const struct ctl_subcommand *sub)
 
 void ctl_etcdctl_check_name(struct ctl_options *o, const char *path)
 {
-    const char *slash = strrchr(path, '/');
-    const char *name = slash != nullptr ? slash + 1 : path;
+    const char *name = text_file_name(path);
 
     o->as_etcdutl = strcmp(name, "etcdutl") == 0;
     o->as_etcdctl = o->as_etcdutl || strcmp(name, "etcdctl") == 0;

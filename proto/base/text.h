@@ -29,6 +29,8 @@ char *text_escaped(const char *text);
 /* Returns false for NULL and for the empty string. */
 bool text_is_set(const char *text);
 bool text_begins_with(const char *text, const char *prefix);
+/* Returns the part of path after its last slash, or all of it. */
+const char *text_file_name(const char *path);
 /* The comparison function with which qsort() sorts an array of strings. */
 int text_compare(const void *a, const void *b);
 

@@ -116,7 +116,7 @@ const char *url_socket_path(const char *text)
 char *url_host(const char *address)
 {
     const char *path = url_socket_path(address);
-    const char *host = path != nullptr ? basename(path) : address;
+    const char *host = path != nullptr ? text_file_name(path) : address;
     const char *colon = strrchr(host, ':');
     int size = colon != nullptr ? (int)(colon - host) : (int)strlen(host);
 

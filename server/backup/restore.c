@@ -12,6 +12,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "proto/base/text.h"
 #include "raft/store/sql/sql.h"
 #include "server/backup/rebuild.h"
 #include "server/base/files.h"
@@ -63,7 +64,7 @@ static int64_t query_index(const char *path, const char *sql)
 
 void restore_check_log(const char *source)
 {
-    const char *name = basename(source);
+    const char *name = text_file_name(source);
     char *directory = mem_printf("%.*s.", (int)(name - source), source);
     char *log = mem_printf("%s/raft.db", directory);
     char *wal = mem_printf("%s-wal", source);

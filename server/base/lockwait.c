@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #include "proto/base/base.h"
+#include "proto/base/text.h"
 #include "server/base/logger.h"
 #include "server/base/stall.h"
 #include "server/base/startup.h"
@@ -116,7 +117,8 @@ static void log_wait(const char *path)
              "%s is locked by %s; waiting for the lock to be released (no data "
              "is lost)",
              path, holder);
-    startup_report("waiting for another process to unlock %s", basename(path));
+    startup_report("waiting for another process to unlock %s",
+                   text_file_name(path));
     current.path = mem_strdup(path);
 }
 

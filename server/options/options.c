@@ -236,13 +236,6 @@ static bool is_switch(const char *name)
                         : other != nullptr && other->is_switch;
 }
 
-static const char *file_name(const char *path)
-{
-    const char *slash = strrchr(path, '/');
-
-    return slash != nullptr ? slash + 1 : path;
-}
-
 /*
  * etcd's container image has no entry point, so a command that was written for
  * it begins with the name of the program. pawl's image has pawld as its entry
@@ -250,7 +243,7 @@ static const char *file_name(const char *path)
  */
 static bool is_program_name(const char *word)
 {
-    const char *name = file_name(word);
+    const char *name = text_file_name(word);
 
     return word[0] != '-' &&
            (strcmp(name, "etcd") == 0 || strcmp(name, "pawld") == 0);
@@ -259,7 +252,7 @@ static bool is_program_name(const char *word)
 /* Installers look for etcd's line, and some of them only in the first line. */
 static void print_version(const char *program)
 {
-    if (strcmp(file_name(program), "etcd") == 0) {
+    if (strcmp(text_file_name(program), "etcd") == 0) {
         printf("etcd Version: %s\npawld %s\n", ETCD_VERSION, PAWL_VERSION);
     } else {
         printf("pawld %s\netcd Version: %s\n", PAWL_VERSION, ETCD_VERSION);
