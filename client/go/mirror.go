@@ -20,7 +20,7 @@ type mirror struct {
 // A keyTree is copied in constant time. The copies share their nodes until they change.
 type keyTree = btree.Map[string, KeyValue]
 
-func newMirror(s span) *mirror { return &mirror{cursor: cursor{span: s}} }
+func newMirror(s span) *mirror { return &mirror{span: s} }
 
 // onChange is called after a mirror has been read, and after each revision. If more is true,
 // the next revision follows immediately. It returns whether to continue.
