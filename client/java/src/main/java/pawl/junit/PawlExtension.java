@@ -7,7 +7,7 @@ import pawl.Client;
 import pawl.testing.TestServer;
 
 /**
- * Gives each JUnit 5 test a separate server, through parameters of the types {@link Client} and
+ * Gives each JUnit test a separate server, through parameters of the types {@link Client} and
  * {@link TestServer}. The server stops after the test. If a constructor or a {@code @BeforeAll}
  * method asks for a server, all tests in the class share it.
  *
@@ -18,9 +18,8 @@ public final class PawlExtension implements ParameterResolver {
   private static final ExtensionContext.Namespace NAMESPACE =
       ExtensionContext.Namespace.create(PawlExtension.class);
 
-  /** JUnit closes this at the end of its context. Newer versions look for AutoCloseable. */
-  private record Running(TestServer server)
-      implements ExtensionContext.Store.CloseableResource, AutoCloseable {
+  /** JUnit closes this at the end of its context. */
+  private record Running(TestServer server) implements AutoCloseable {
     @Override
     public void close() {
       server.close();
@@ -41,8 +40,7 @@ public final class PawlExtension implements ParameterResolver {
     TestServer server =
         context
             .getStore(NAMESPACE)
-            .getOrComputeIfAbsent(
-                Running.class, key -> new Running(TestServer.start()), Running.class)
+            .computeIfAbsent(Running.class, key -> new Running(TestServer.start()), Running.class)
             .server();
     return parameter.getParameter().getType() == Client.class ? server.client() : server;
   }

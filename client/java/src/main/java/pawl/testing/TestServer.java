@@ -20,7 +20,7 @@ import pawl.Pawl;
 
 /**
  * A single-member cluster for a test, on a free port and in a temporary directory. The program is
- * {@code $PAWLD}, or else {@code pawld} from the PATH. For JUnit 5, see {@code pawl.junit}. Both
+ * {@code $PAWLD}, or else {@code pawld} from the PATH. For JUnit, see {@code pawl.junit}. Both
  * packages are in the jar with the classifier {@code testing}.
  */
 public final class TestServer implements AutoCloseable {
