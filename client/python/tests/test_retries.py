@@ -146,7 +146,7 @@ def test_caller_with_a_short_timeout_gets_away_from_a_member_that_hangs(server: 
     async def read(endpoints: list[str]) -> None:
         async with pawl.aio.connect(endpoints, timeout=600) as client:
             for _ in range(100):
-                with suppress(asyncio.TimeoutError):
+                with suppress(TimeoutError):
                     await asyncio.wait_for(client.get("key"), 0.3)
                     return
         pytest.fail("all calls went to the member that hangs")

@@ -60,7 +60,7 @@ class Row(NamedTuple):
     calls: int = 1
     grows: str = "keys"  # what is ten times as large in the second run: keys, size or calls
 
-    def tenfold(self) -> "Row":
+    def tenfold(self) -> Row:
         if self.grows == "calls":
             return self._replace(calls=10 * self.calls)
         larger = {self.grows: 10 * getattr(self.data, self.grows)}

@@ -11,14 +11,6 @@ from concurrent.futures import Future
 from contextlib import suppress
 
 from ._errors import NotApplied
-from ._types import T
-
-if sys.version_info >= (3, 11):
-    from asyncio import timeout as time_limit
-else:
-    from async_timeout import timeout as time_limit
-
-__all__ = ["Process", "in_thread", "log", "next_change", "now", "time_limit"]
 
 log = logging.getLogger("pawl")
 
@@ -55,12 +47,12 @@ def now() -> float:
 async def next_change(changed: asyncio.Event, timeout: float | None = None) -> None:
     """Wait until the event is set again, or `timeout` has passed."""
     changed.clear()
-    with suppress(asyncio.TimeoutError):
-        async with time_limit(timeout):
+    with suppress(TimeoutError):
+        async with asyncio.timeout(timeout):
             await changed.wait()
 
 
-def in_thread(function: Callable[[], T]) -> asyncio.Future[T]:
+def in_thread[T](function: Callable[[], T]) -> asyncio.Future[T]:
     """Run `function` in a new thread, or raise RuntimeError if none can be started.
 
     An executor is not used, because it would shut down when the main thread exits.

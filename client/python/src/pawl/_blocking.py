@@ -17,7 +17,6 @@ from . import _keys, aio
 from ._base import in_thread
 from ._connection import Listener
 from ._errors import Fenced, LockLost, NotAcquired
-from ._keys import Value
 from ._settings import Path
 from ._snapshot import Snapshot
 from ._thread import LoopThread
@@ -29,7 +28,6 @@ from ._types import (
     KeyValue,
     LockKey,
     Operation,
-    T,
     TxnResult,
     to_event,
 )
@@ -44,7 +42,7 @@ def connect(
     key: Path | None = None,
     user: str | None = None,
     password: str | None = None,
-) -> "Client":
+) -> Client:
     """Return a client, which starts its thread and opens connections when it needs them.
 
     An omitted option is read from the pawlctl environment variable shown in parentheses, or else
@@ -133,7 +131,7 @@ class Writer:
         """
         return self._run(self._core.txn(list(compare), list(then), list(otherwise)))
 
-    def update(self, key: Data, function: Callable[[bytes | None], Value]) -> Value:
+    def update[Value: Data](self, key: Data, function: Callable[[bytes | None], Value]) -> Value:
         """Replace the value of `key` by `function(old)` atomically, and return the new value.
 
         `old` is None if the key does not exist. The function is called again whenever another
@@ -151,7 +149,7 @@ class Writer:
             if is_done:
                 return new
 
-    def _run(self, work: Coroutine[Any, Any, T]) -> T:
+    def _run[T](self, work: Coroutine[Any, Any, T]) -> T:
         return self._thread.run(work)
 
 
@@ -186,7 +184,7 @@ class Client(Writer):
         """
         return self._thread.run(self._core.get_prefix(prefix))
 
-    def get_pages(self, prefix: Data) -> Generator[Snapshot, None, None]:
+    def get_pages(self, prefix: Data) -> Generator[Snapshot]:
         """Yield the keys that begin with `prefix` in sorted pages, all at one revision.
 
         A page is read only when the loop asks for it. There is at least one, which may be empty.
@@ -216,7 +214,7 @@ class Client(Writer):
         shared: bool = False,
         permits: int | None = None,
         owner: Data | None = None,
-    ) -> "Lock":
+    ) -> Lock:
         """Wait for the lock `name`, and return it. It is not reentrant.
 
         Args:
@@ -252,7 +250,7 @@ class Client(Writer):
         shared: bool = False,
         permits: int | None = None,
         owner: Data | None = None,
-    ) -> "Lock":
+    ) -> Lock:
         """Like `lock()`, but `NotAcquired` is raised immediately if the lock is not free.
 
         Raises:
@@ -282,11 +280,11 @@ class Client(Writer):
         """
         return self._thread.run(self._core.holder(name))
 
-    def lead(
+    def lead[T](
         self,
         name: Data,
         value: Data,
-        function: Callable[["Lock"], T],
+        function: Callable[[Lock], T],
         *,
         ttl: float = 10,
         delay: float = 0,
@@ -340,7 +338,7 @@ class Client(Writer):
         """
         return self._thread.run(self._core.leader(name))
 
-    def observe(self, name: Data) -> Generator[KeyValue | None, None, None]:
+    def observe(self, name: Data) -> Generator[KeyValue | None]:
         """Yield the current leader of an election and then each new one, or None for no leader.
 
         Raises:
@@ -349,7 +347,7 @@ class Client(Writer):
         """
         return self._iterate(self._core.observe(name))
 
-    def changes(self, prefix: Data, after: int) -> Generator[Event, None, None]:
+    def changes(self, prefix: Data, after: int) -> Generator[Event]:
         """Yield each change under `prefix` after the revision `after`.
 
         Raises:
@@ -366,7 +364,7 @@ class Client(Writer):
                     connection.check()
                     yield to_event(event)
 
-    def register(self, key: Data, value: Data, *, ttl: float = 10) -> "Registration":
+    def register(self, key: Data, value: Data, *, ttl: float = 10) -> Registration:
         """Write a key that lasts until it is closed, or until `ttl` seconds after the process dies.
 
         Raises:
@@ -385,7 +383,7 @@ class Client(Writer):
         else:  # A listener that is added on import must not start the thread.
             add()
 
-    def view(self, prefix: Data) -> "View":
+    def view(self, prefix: Data) -> View:
         """Read the keys that begin with `prefix`, and keep a local copy of them up to date.
 
         Raises:
@@ -403,13 +401,13 @@ class Client(Writer):
         """
         self._thread.close(waits=not self._core._prepare_close(threading.current_thread()))
 
-    def __enter__(self) -> "Client":
+    def __enter__(self) -> Client:
         return self
 
     def __exit__(self, *exception: object) -> None:
         self.close()
 
-    def _iterate(self, items: AsyncGenerator[T, None]) -> Generator[T, None, None]:
+    def _iterate[T](self, items: AsyncGenerator[T]) -> Generator[T]:
         async def next_item() -> T:
             return await anext(items)
 
@@ -513,7 +511,7 @@ class Lock(Writer):
         self._core._worker = None  # A client that is closing takes no calls, but polls for this.
         self._thread.finish(self._core.release)
 
-    def __enter__(self) -> "Lock":
+    def __enter__(self) -> Lock:
         self._core._is_kept = False
         self._core._enter_once()
         self._core._worker = threading.current_thread()
@@ -530,7 +528,7 @@ class Lock(Writer):
     def __repr__(self) -> str:
         return repr(self._core)
 
-    def _run(self, work: Coroutine[Any, Any, T]) -> T:
+    def _run[T](self, work: Coroutine[Any, Any, T]) -> T:
         if not self.is_held:  # Raise Fenced even if the client is closed.
             work.close()
             raise Fenced(str(self.loss or f"lock {self.name!r} is not held by this process"))
@@ -589,13 +587,13 @@ class View:
         """Stop updating the view."""
         self._thread.finish(self._core.close)
 
-    def __iter__(self) -> Generator[Snapshot, None, None]:
+    def __iter__(self) -> Generator[Snapshot]:
         revision = -1
         while (snapshot := self.wait(revision)) is not None:
             revision = snapshot.revision
             yield snapshot
 
-    def __enter__(self) -> "View":
+    def __enter__(self) -> View:
         return self
 
     def __exit__(self, *exception: object) -> None:
@@ -636,7 +634,7 @@ class Registration:
         """Delete the key. If no member responds, it expires after its TTL."""
         self._thread.finish(self._core.close)
 
-    def __enter__(self) -> "Registration":
+    def __enter__(self) -> Registration:
         return self
 
     def __exit__(self, *exception: object) -> None:

@@ -16,13 +16,12 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from . import _errors as errors
-from ._base import Process, log, now, time_limit
+from ._base import Process, log, now
 from ._http import Channel, Code, Failure, Headers, Route, name_of
 from ._leases import Lease, Leases
 from ._members import Members
-from ._messages import AUTHENTICATE, OPEN_SESSION, REVOKE, Json, Method, R, Stream
+from ._messages import AUTHENTICATE, OPEN_SESSION, REVOKE, Json, Method, Response, Stream
 from ._settings import Settings
-from ._types import T
 from ._watches import Watches
 
 if TYPE_CHECKING:
@@ -75,7 +74,7 @@ class _Write:
 class Flag:
     """A boolean with listeners. All listeners of a client run one at a time, in order."""
 
-    def __init__(self, connection: "Connection") -> None:
+    def __init__(self, connection: Connection) -> None:
         self._connection = connection
         self._state = True
         self._listeners: list[Listener] = []
@@ -105,7 +104,7 @@ class Loop:
     """A background task that is restarted if it crashes or is cancelled by other code."""
 
     def __init__(
-        self, connection: "Connection", name: str, run: Callable[[], Coroutine[Any, Any, None]]
+        self, connection: Connection, name: str, run: Callable[[], Coroutine[Any, Any, None]]
     ) -> None:
         self._connection, self._name, self._run = connection, name, run
         self._is_stopped = False
@@ -177,7 +176,7 @@ class Connection:
         if self.end:
             raise type(self.end)(*self.end.args)
 
-    async def call(
+    async def call[R: Response](
         self,
         method: Method[R],
         body: Json,
@@ -196,7 +195,7 @@ class Connection:
         start = now()
         channel = last = None
         try:
-            async with time_limit(self.timeout), self._calling:
+            async with asyncio.timeout(self.timeout), self._calling:
                 channel = self._idle.pop()
                 if is_write:
                     write.sequence = next(self._sequences) + channel.number
@@ -217,7 +216,7 @@ class Connection:
                         if not self._recover(failure, method.path, token, write):
                             raise self._error(failure, write) from failure
                     await self.back_off(attempts)
-        except asyncio.TimeoutError:
+        except TimeoutError:
             pass
         finally:
             if channel:
@@ -230,12 +229,14 @@ class Connection:
             raise errors.MaybeApplied(f"the write may have been applied: {text}")
         raise errors.Unavailable(text)
 
-    async def attempt(self, channel: Channel, method: Method[R], body: Json, limit: float) -> R:
+    async def attempt[R: Response](
+        self, channel: Channel, method: Method[R], body: Json, limit: float
+    ) -> R:
         """Make one attempt of at most `limit` seconds, without queueing behind other calls."""
         async with self._logged_in(channel, method.path) as token:
             return await self._post(channel, method, body, token, limit=limit)
 
-    async def stream(
+    async def stream[R: Response](
         self,
         channel: Channel,
         method: Stream[R],
@@ -265,7 +266,7 @@ class Connection:
             is_rejection = isinstance(error, errors.Denied | errors.Unsupported)
             return error if is_rejection and not is_transient(error) else None
 
-    async def persist(self, state: str, step: Callable[[], Awaitable[T]]) -> T:
+    async def persist[T](self, state: str, step: Callable[[], Awaitable[T]]) -> T:
         """Retry `step` after each transient error, with a warning and a backoff."""
         while True:
             try:
@@ -293,7 +294,7 @@ class Connection:
         """Run `run()` in the background until it returns, is stopped, or the client terminates."""
         return Loop(self, name, run)
 
-    def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    def spawn[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Run `work` in the background, at most until the client is closed."""
         task = asyncio.create_task(work)
         self._tasks.add(task)
@@ -418,7 +419,7 @@ class Connection:
                 self._session = _Session(lease, opened.session)
             return self._session
 
-    async def _write(
+    async def _write[R: Response](
         self, channel: Channel, method: Method[R], body: Json, token: str | None, write: _Write
     ) -> R:
         """Make one attempt at a write, which counts as uncertain until a member responds."""
@@ -444,7 +445,7 @@ class Connection:
                 write.is_uncertain = was_uncertain
             raise
 
-    async def _post(
+    async def _post[R: Response](
         self,
         channel: Channel,
         method: Method[R],
@@ -475,7 +476,7 @@ class Connection:
         headers = {"hasleader": "true", "pawl-cluster-id": self._cluster_id, "authorization": token}
         return {name: value for name, value in headers.items() if value}
 
-    def _accept(self, route: Route, response: R) -> R:
+    def _accept[R: Response](self, route: Route, response: R) -> R:
         """Check the cluster ID of a response, because the first requests are sent without one."""
         number = response.header.cluster_id
         if number:

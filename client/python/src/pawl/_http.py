@@ -12,7 +12,6 @@ import asyncio
 import io
 import math
 import socket
-import sys
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from enum import IntEnum
@@ -23,8 +22,8 @@ import aiohttp
 import msgspec
 from aiohttp.abc import AbstractResolver
 
-from ._base import in_thread, now, time_limit
-from ._messages import Json, Method, R, Stream, encode
+from ._base import in_thread, now
+from ._messages import Json, Method, Response, Stream, encode
 from ._settings import Settings
 
 Headers = Mapping[str, str]
@@ -80,7 +79,7 @@ class Failure(Exception):
     """The error of one attempt: see docs/reference/errors.md. `name` and `outcome` may be empty."""
 
     def __init__(
-        self, route: "Route", code: int, text: str, outcome: str = "", name: str = ""
+        self, route: Route, code: int, text: str, outcome: str = "", name: str = ""
     ) -> None:
         super().__init__(f"{route.url}: {text}")
         self.route, self.code, self.text, self.name = route, code, text, name
@@ -105,7 +104,7 @@ def code_of(error: Exception) -> int | None:
 class Member:
     """The liveness, response times and pending attempts of one endpoint. Times are in seconds."""
 
-    def __init__(self, url: str, on_wait: Callable[["Route"], None]) -> None:
+    def __init__(self, url: str, on_wait: Callable[[Route], None]) -> None:
         self.url, self.on_wait = url, on_wait
         self.attempts: set[Channel] = set()
         self.heard_at = -math.inf  # When the member last sent any data.
@@ -230,7 +229,7 @@ class Channel:
         self._is_connected = self._is_interrupted = False  # These describe the current attempt.
         self._has_timed_out = False  # The last attempt got no response in time.
 
-    async def post(
+    async def post[R: Response](
         self,
         route: Route,
         method: Method[R],
@@ -243,7 +242,7 @@ class Channel:
         """Return the response to one request, within `limit` seconds."""
         with self._attempt(route, is_retryable):
             async with (
-                time_limit(limit),
+                asyncio.timeout(limit),
                 await self._send(route, method.path, [body], headers) as reply,
             ):
                 pieces = []
@@ -258,11 +257,14 @@ class Channel:
         began = now()
         headers = {} if keeps_connection else {"Connection": "close"}
         with self._failures(route):
-            async with time_limit(limit), await self._request(route, "version", headers) as reply:
+            async with (
+                asyncio.timeout(limit),
+                await self._request(route, "version", headers) as reply,
+            ):
                 route.member.record_response(now() - began, is_health_check=True)
                 await reply.read()
 
-    async def stream(
+    async def stream[R: Response](
         self,
         route: Route,
         method: Stream[R],
@@ -273,13 +275,13 @@ class Channel:
     ) -> NoReturn:
         """Call `receive` for each message of a stream. Fail if it is idle for `limit` seconds."""
         with self._attempt(route, is_retryable=True):
-            async with time_limit(limit / 3):
+            async with asyncio.timeout(limit / 3):
                 response = await self._send(route, method.path, body, headers)
             self.waiting_since = math.inf
             async with response:
                 line = bytearray()  # aiohttp's readline() has a limit, and a message has none.
                 while True:
-                    async with time_limit(limit):
+                    async with asyncio.timeout(limit):
                         data = await response.content.readany()
                     if not data:
                         break
@@ -390,10 +392,8 @@ class Channel:
     def _attempt(self, route: Route, is_retryable: bool) -> Iterator[None]:
         """Register the attempt, so that it is interrupted if its member is unresponsive."""
         task = asyncio.current_task()
-        earlier_cancels = 0
         assert task
-        if sys.version_info >= (3, 11):
-            earlier_cancels = task.cancelling()
+        earlier_cancels = task.cancelling()
         self._task = task if is_retryable else None
         self._is_interrupted = False
         self.waiting_since = now()
@@ -404,10 +404,7 @@ class Channel:
                 yield
             except asyncio.CancelledError:
                 # `interrupt()` cancels the task. A cancellation by the program must propagate.
-                is_own_cancel = self._is_interrupted
-                if sys.version_info >= (3, 11) and is_own_cancel:
-                    is_own_cancel = task.uncancel() <= earlier_cancels
-                if is_own_cancel:
+                if self._is_interrupted and task.uncancel() <= earlier_cancels:
                     raise TimeoutError("the member is unresponsive") from None
                 raise
             finally:
@@ -419,8 +416,8 @@ class Channel:
         self._is_connected = False
         try:
             yield
-        except (asyncio.TimeoutError, aiohttp.ClientError, OSError) as error:
-            self._has_timed_out = isinstance(error, asyncio.TimeoutError | TimeoutError)
+        except (aiohttp.ClientError, OSError) as error:
+            self._has_timed_out = isinstance(error, TimeoutError)
             if self._is_connected:
                 text = f"the connection failed: {str(error) or 'timed out waiting for a response'}"
                 raise Failure(route, Code.UNAVAILABLE, text) from None
@@ -444,7 +441,7 @@ def _is_verified(transport: asyncio.Transport | None) -> bool:
     return bool(transport.get_extra_info("peercert")) or not tls.pawl_uses_ca_file
 
 
-def _parse(
+def _parse[R: Response](
     route: Route,
     method: Method[R],
     request: Json,
@@ -462,7 +459,7 @@ def _parse(
         code, text = int(error["code"]), str(error["message"])
         has_pawl_name = error.get("name", "").isupper()
         name = error["name"] if has_pawl_name else _name_for_etcd(text)
-    except (msgspec.DecodeError, ValueError, LookupError, TypeError, AttributeError):
+    except msgspec.DecodeError, ValueError, LookupError, TypeError, AttributeError:
         text = f"HTTP status {status}: {data[:200].decode(errors='replace').strip()}"
         code, name, error = _PROXY_STATUS_CODES.get(status, Code.UNAVAILABLE), "", {}
     if status == 404 and text == "Not Found":  # The server does not have this method.

@@ -3,7 +3,6 @@
 import math
 from collections.abc import AsyncGenerator, Callable, Iterable
 from contextlib import suppress
-from typing import TypeVar
 
 from . import _types as types
 from ._connection import Connection
@@ -19,15 +18,13 @@ from ._messages import (
     Json,
     Method,
     Pair,
-    R,
+    Response,
     WatchEvent,
     WatchMessage,
 )
 from ._snapshot import Pairs
 from ._types import Compare, Data, Get, KeyValue, Operation, Put, TxnResult, to_bytes
 from ._watches import Watch
-
-Value = TypeVar("Value", bound=Data)
 
 # A page must arrive within one attempt, and must not block the loop for long.
 _PAGE_BYTES = 3 * 2**18  # In base64, this is 1 MiB.
@@ -111,7 +108,9 @@ class Writer:
         results = tuple(map(types.to_result, response.responses))
         return TxnResult(response.succeeded, response.header.revision, results)
 
-    async def update(self, key: Data, function: Callable[[bytes | None], Value]) -> Value:
+    async def update[Value: Data](
+        self, key: Data, function: Callable[[bytes | None], Value]
+    ) -> Value:
         """Replace the value of `key` by `function(old)` atomically, and return the new value.
 
         `old` is None if the key does not exist. The function is called again whenever another
@@ -148,15 +147,15 @@ class Writer:
     async def _get(self, key: Data) -> KeyValue | None:
         return types.first_of((await self._prepare(RANGE, {"key": to_bytes(key)})).kvs)
 
-    async def _prepare(self, method: Method[R], body: Json) -> R:
+    async def _prepare[R: Response](self, method: Method[R], body: Json) -> R:
         """Make a call that changes no key, and that may therefore be repeated."""
         return await self._connection.call(method, body)
 
-    async def _write(self, method: Method[R], body: Json) -> R:
+    async def _write[R: Response](self, method: Method[R], body: Json) -> R:
         return await self._connection.call(method, body, is_write=True)
 
 
-async def read_page(connection: Connection, method: Method[R], request: Json) -> R:
+async def read_page[R: Response](connection: Connection, method: Method[R], request: Json) -> R:
     """Make a call, and halve the limit in `request` until the response is small enough."""
     while True:
         try:
@@ -167,9 +166,7 @@ async def read_page(connection: Connection, method: Method[R], request: Json) ->
             request["limit"] //= 2
 
 
-async def read_pages(
-    connection: Connection, keys: Json
-) -> AsyncGenerator[tuple[list[Pair], int], None]:
+async def read_pages(connection: Connection, keys: Json) -> AsyncGenerator[tuple[list[Pair], int]]:
     """Yield the pages of a range with their common revision. A page's size sets the next limit."""
     request = {**keys, "limit": _FIRST_PAGE_KEYS}
     while True:

@@ -57,7 +57,7 @@ class Lease:
 class Leases:
     """All leases of a client. See "Leases" and "Subscribe" in docs/internals/lock-protocol.md."""
 
-    def __init__(self, connection: "Connection") -> None:
+    def __init__(self, connection: Connection) -> None:
         self._connection = connection
         self._renewals, self._reports = connection.new_channel(), connection.new_channel()
         self._block = 0  # The first grant chooses it, so copies of an unused client differ.

@@ -7,19 +7,18 @@ import math
 import os
 import random
 import socket
-import sys
 import threading
 from collections.abc import Generator
 from contextlib import suppress
 from typing import Any
 
-from ._base import log, next_change, now, time_limit
+from ._base import log, next_change, now
 from ._connection import Connection, is_transient
 from ._errors import ClusterIdMismatch, Fenced, LockLost, NotAcquired, PawlError
 from ._http import name_of
 from ._keys import Writer
 from ._leases import UNLISTED, Lease
-from ._messages import ACQUIRE, HISTORY, PUT, Json, Method, R
+from ._messages import ACQUIRE, HISTORY, PUT, Json, Method, Response
 from ._types import Data, to_bytes, to_text
 
 _POSITION_LOST = ("LEASE_NOT_FOUND", "LOCK_LOST")
@@ -30,7 +29,7 @@ _RESERVED = "pawl-lock: "
 def default_owner() -> str:
     try:
         user = getpass.getuser()
-    except (KeyError, OSError):  # A container may run with a user that has no name.
+    except KeyError, OSError:  # A container may run with a user that has no name.
         user = "unknown"
     return f"{user}@{socket.gethostname()}, pid {os.getpid()}"
 
@@ -145,24 +144,24 @@ class Lock(Writer):
         if self._revocation and not self.loss:
             await asyncio.wait([self._revocation], timeout=self._connection.timeout)
 
-    def __await__(self) -> Generator[Any, None, "Lock"]:
+    def __await__(self) -> Generator[Any, None, Lock]:
         return self._acquire().__await__()
 
-    async def __aenter__(self) -> "Lock":
+    async def __aenter__(self) -> Lock:
         self._enter_once()
         await self._acquire()
         if not self.is_held:
             await self.release()
             raise self.loss or Fenced(f"lock {self.name!r} was released")
         self._inside = self._worker = asyncio.current_task()
-        if sys.version_info >= (3, 11) and self._inside:
+        if self._inside:
             self._earlier_cancels = self._inside.cancelling()
         return self
 
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         task, self._inside = self._inside, None
         is_own_cancel = self._has_cancelled
-        if sys.version_info >= (3, 11) and task and is_own_cancel:
+        if task and is_own_cancel:
             is_own_cancel = task.uncancel() <= self._earlier_cancels
         await self.release()
         is_cancel = isinstance(error, asyncio.CancelledError)
@@ -183,7 +182,7 @@ class Lock(Writer):
 
     # ---- waiting
 
-    async def _acquire(self) -> "Lock":
+    async def _acquire(self) -> Lock:
         if self.token:
             return self
         if self._loop:
@@ -350,8 +349,8 @@ class Lock(Writer):
 
     async def _look_up_break(self, loss: LockLost) -> None:
         """Add to `loss` the reason why the lock was broken, if the key's history has one."""
-        with suppress(PawlError, LookupError, asyncio.TimeoutError):
-            async with time_limit(min(self._connection.timeout, self._ttl) / 3):
+        with suppress(PawlError, LookupError, TimeoutError):
+            async with asyncio.timeout(min(self._connection.timeout, self._ttl) / 3):
                 body = {"key": to_bytes(self.key), "limit": 1}
                 page = await self._connection.call(HISTORY, body)
             last = page.changes[0].kv
@@ -371,11 +370,11 @@ class Lock(Writer):
         if not self.is_held:
             raise Fenced(str(self.loss or f"lock {self.name!r} is not held"))
 
-    async def _prepare(self, method: Method[R], body: Json) -> R:
+    async def _prepare[R: Response](self, method: Method[R], body: Json) -> R:
         self._check_held()
         return await super()._prepare(method, body)
 
-    async def _write(self, method: Method[R], body: Json) -> R:
+    async def _write[R: Response](self, method: Method[R], body: Json) -> R:
         check = self._check_held
         check()
         key = base64.b64encode(to_bytes(self.key)).decode()

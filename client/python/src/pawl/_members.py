@@ -18,7 +18,7 @@ _HEALTH_CHECK_TIMEOUTS = 8
 class Members:
     """All attempts use one route. It changes after a failure, or if its member is unresponsive."""
 
-    def __init__(self, connection: "Connection", urls: list[str]) -> None:
+    def __init__(self, connection: Connection, urls: list[str]) -> None:
         self._connection = connection
         self._members = [Member(url, self._watch) for url in urls]
         self._channels = {member: connection.new_channel() for member in self._members}

@@ -5,7 +5,7 @@ a default is required. A request is a dictionary, whose `bytes` are sent as base
 """
 
 from functools import cached_property
-from typing import Annotated, Any, Generic, Literal, TypeVar
+from typing import Annotated, Any, Literal
 
 import msgspec
 from msgspec import Meta, Struct
@@ -170,10 +170,7 @@ class Reports(Response):
         )
 
 
-R = TypeVar("R", bound=Response)
-
-
-class Method(Generic[R]):
+class Method[R: Response]:
     """A path below /v3/, and the type of its response."""
 
     def __init__(self, path: str, response: type[R]) -> None:
@@ -184,12 +181,12 @@ class Method(Generic[R]):
         return msgspec.json.decode(data, type=self._response, strict=False)
 
     @cached_property
-    def below_pawl(self) -> "Method[R]":
+    def below_pawl(self) -> Method[R]:
         """The variant of one of etcd's methods that only pawl has."""
         return Method(f"pawl/{self.path}", self._response)
 
 
-class Stream(Method[R]):
+class Stream[R: Response](Method[R]):
     """A method whose response has one message on each line."""
 
     def decode(self, data: bytes | bytearray) -> R:
@@ -197,7 +194,7 @@ class Stream(Method[R]):
         return message
 
     @cached_property
-    def _decoder(self) -> "msgspec.json.Decoder[Any]":
+    def _decoder(self) -> msgspec.json.Decoder[Any]:
         line = msgspec.defstruct("Line", [("result", self._response)])
         return msgspec.json.Decoder(line, strict=False)
 

@@ -23,7 +23,7 @@ class Observer(Mirror):
         candidates = filter(self._is_candidate, self.pairs.in_order())
         self._queue = sorted((pair.create_revision, pair.key) for pair in candidates)
 
-    async def leaders(self) -> AsyncGenerator[Pair | None, None]:
+    async def leaders(self) -> AsyncGenerator[Pair | None]:
         """Yield the current leader, and then the leader after each revision or new read."""
         await self._connection.persist("failed to start observing an election", self.read)
         events: list[WatchEvent] = []

@@ -76,10 +76,10 @@ class Registration:
         if revocation := self._end():
             await asyncio.wait([revocation], timeout=self._connection.timeout)
 
-    def __await__(self) -> Generator[Any, None, "Registration"]:
+    def __await__(self) -> Generator[Any, None, Registration]:
         return self.__aenter__().__await__()
 
-    async def __aenter__(self) -> "Registration":
+    async def __aenter__(self) -> Registration:
         if not self._loops:
             self._connection.on_end.add(self._end)
             try:

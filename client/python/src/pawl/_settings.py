@@ -166,7 +166,7 @@ def _tls_context(ca: str, cert: str, key: str, skips_verify: bool) -> ssl.SSLCon
     except OSError as error:  # The original message does not name the file.
         files = ", ".join(filter(None, (ca, cert, key)))
         raise ValueError(f"cannot load the TLS files {files}: {error}") from error
-    # Since 3.13, Python by default rejects certificates that pawlctl accepts.
+    # The strict mode rejects certificates that pawlctl accepts.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # The CA file need not have a root.
     context.hostname_checks_common_name = False

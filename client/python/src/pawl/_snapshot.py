@@ -7,7 +7,7 @@ from operator import attrgetter
 from typing import NamedTuple, overload
 
 from ._messages import Pair
-from ._types import Data, KeyValue, T, to_bytes, to_key_value
+from ._types import Data, KeyValue, to_bytes, to_key_value
 
 _CHUNK = 256  # The number of pairs in a new chunk. A chunk is split at twice that size.
 _key_of = attrgetter("key")
@@ -21,7 +21,7 @@ class Pairs(NamedTuple):
     size: int
 
     @staticmethod
-    def of(pairs: list[Pair]) -> "Pairs":
+    def of(pairs: list[Pair]) -> Pairs:
         """Return the set of `pairs`, which must be sorted by key."""
         chunks = [pairs[i : i + _CHUNK] for i in range(0, len(pairs), _CHUNK)]
         return Pairs(chunks, [chunk[0].key for chunk in chunks], len(pairs))
@@ -33,7 +33,7 @@ class Pairs(NamedTuple):
     def in_order(self) -> Iterator[Pair]:
         return chain.from_iterable(self.chunks)
 
-    def replace(self, key: bytes, pair: Pair | None) -> "Pairs":
+    def replace(self, key: bytes, pair: Pair | None) -> Pairs:
         """Return a set in which `key` has this pair, or does not exist."""
         number, old, start, end = self._locate(key)
         new = old.copy()
@@ -81,7 +81,7 @@ class Snapshot(Mapping[str, KeyValue]):
     @overload
     def text(self, key: Data) -> str | None: ...
     @overload
-    def text(self, key: Data, default: T) -> str | T: ...
+    def text[T](self, key: Data, default: T) -> str | T: ...
     def text(self, key: Data, default: object = None) -> object:
         """Return the value of `key` as text, or `default` if the key does not exist.
 

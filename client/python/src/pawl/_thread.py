@@ -21,7 +21,6 @@ from typing import Any
 
 from ._base import Process, log, now
 from ._errors import MaybeApplied, NotApplied
-from ._types import T
 
 
 class _Loop(asyncio.SelectorEventLoop):
@@ -133,7 +132,7 @@ class LoopThread:
                 return True
         return False
 
-    def run(self, work: Coroutine[Any, Any, T], *, is_wait: bool = False) -> T:
+    def run[T](self, work: Coroutine[Any, Any, T], *, is_wait: bool = False) -> T:
         """Return the result of `work`. An exception from a signal handler cancels it."""
         try:
             if not self._may_block():
@@ -172,7 +171,7 @@ class LoopThread:
             raise NotApplied("the client is closed")
         return task.result()
 
-    def wait_if_open(self, work: Coroutine[Any, Any, T]) -> T | None:
+    def wait_if_open[T](self, work: Coroutine[Any, Any, T]) -> T | None:
         """Run `work` without a timeout. Return None if the client is closed or forked."""
         try:
             return self.run(work, is_wait=True)

@@ -1,15 +1,13 @@
 """The values that calls take and return, and their form in the JSON API."""
 
 from dataclasses import dataclass
-from datetime import datetime, timezone
-from typing import Any, Literal, TypeVar
+from datetime import UTC, datetime
+from typing import Any, Literal
 
 from ._messages import Json, Pair, PastChange, Result, WatchEvent
 
 Data = str | bytes
 """A key or a value. Text is stored as UTF-8."""
-
-T = TypeVar("T")
 
 
 def to_bytes(data: Data) -> bytes:
@@ -103,9 +101,7 @@ class Change:
 
 def to_change(change: PastChange) -> Change:
     value = change.kv.value if change.kv and not change.deleted else None
-    return Change(
-        change.revision, value, datetime.fromtimestamp(change.time, timezone.utc), change.user
-    )
+    return Change(change.revision, value, datetime.fromtimestamp(change.time, UTC), change.user)
 
 
 @dataclass(frozen=True, slots=True)

@@ -40,7 +40,7 @@ class Watch:
     received all changes up to the revision at which it was created.
     """
 
-    def __init__(self, connection: "Connection", keys: Json, position: int = 0) -> None:
+    def __init__(self, connection: Connection, keys: Json, position: int = 0) -> None:
         self._connection, self._watches = connection, connection.watches
         self.keys, self.position = keys, position
         self.id = 0  # 0 while the watch is not part of the stream.
@@ -154,7 +154,7 @@ class Watches:
     open until they have caught up.
     """
 
-    def __init__(self, connection: "Connection") -> None:
+    def __init__(self, connection: Connection) -> None:
         self._connection, self._channel = connection, connection.new_channel()
         self._watches: dict[int, Watch] = {}
         self._ids = itertools.count(1)

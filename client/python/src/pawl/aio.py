@@ -8,12 +8,11 @@ async with pawl.aio.connect() as client, client.lock("report") as lock:
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Sequence
 from contextlib import aclosing, closing, suppress
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Any
 
 from . import _keys, _settings
 from . import _types as types
-from ._base import time_limit
 from ._connection import Connection, Listener, Loop
 from ._errors import ClusterIdMismatch, NotApplied, PawlError
 from ._lock import Lock, default_owner
@@ -22,7 +21,7 @@ from ._observer import Observer
 from ._registration import Registration
 from ._settings import Path
 from ._snapshot import Pairs, Snapshot
-from ._types import Change, Data, Event, KeyValue, LockKey, T, to_bytes, to_text
+from ._types import Change, Data, Event, KeyValue, LockKey, to_bytes, to_text
 from ._watches import Watch
 
 __all__ = ["Client", "Lock", "Registration", "View", "connect"]
@@ -39,7 +38,7 @@ def connect(
     key: Path | None = None,
     user: str | None = None,
     password: str | None = None,
-) -> "Client":
+) -> Client:
     """Return a client for `async with`. The options are those of `pawl.connect()`.
 
     Raises:
@@ -75,7 +74,7 @@ class Client(_keys.Writer):
         """
         return Snapshot(*await _keys.read(self._connection, types.prefix_range(prefix)))
 
-    async def get_pages(self, prefix: Data) -> AsyncGenerator[Snapshot, None]:
+    async def get_pages(self, prefix: Data) -> AsyncGenerator[Snapshot]:
         """Yield the keys that begin with `prefix` in sorted pages, all at one revision.
 
         A page is read only when the loop asks for it. There is at least one, which may be empty.
@@ -168,7 +167,7 @@ class Client(_keys.Writer):
         keys = await self._inspect(name, 1)
         return keys[0] if keys else None
 
-    async def lead(
+    async def lead[T](
         self,
         name: Data,
         value: Data,
@@ -210,7 +209,7 @@ class Client(_keys.Writer):
         response = await self._connection.call(LEADER, {"name": to_bytes(name)})
         return types.to_key_value(response.kv) if response.kv else None
 
-    async def observe(self, name: Data) -> AsyncGenerator[KeyValue | None, None]:
+    async def observe(self, name: Data) -> AsyncGenerator[KeyValue | None]:
         """Yield the current leader of an election and then each new one, or None for no leader.
 
         Raises:
@@ -226,7 +225,7 @@ class Client(_keys.Writer):
                         pass
                     last = leader
 
-    async def changes(self, prefix: Data, after: int) -> AsyncGenerator[Event, None]:
+    async def changes(self, prefix: Data, after: int) -> AsyncGenerator[Event]:
         """Yield each change under `prefix` after the revision `after`.
 
         Raises:
@@ -251,7 +250,7 @@ class Client(_keys.Writer):
         """Call `listener` with False when the cluster is unreachable, and True when it is back."""
         self._connection.reachable.listen(listener)
 
-    def view(self, prefix: Data) -> "View":
+    def view(self, prefix: Data) -> View:
         """Return a view of the keys that begin with `prefix`, for `async with` or `await`."""
         return View(self._connection, prefix)
 
@@ -269,7 +268,7 @@ class Client(_keys.Writer):
         else:
             await self._connection.close()
 
-    async def __aenter__(self) -> "Client":
+    async def __aenter__(self) -> Client:
         return self
 
     async def __aexit__(self, *exception: object) -> None:
@@ -287,7 +286,7 @@ class Client(_keys.Writer):
                 lock._worker = None
         return any(lock._was_entered for lock in own)
 
-    async def _batches(self, prefix: Data, after: int) -> AsyncGenerator[list[WatchEvent], None]:
+    async def _batches(self, prefix: Data, after: int) -> AsyncGenerator[list[WatchEvent]]:
         """Yield the changes in lists, so that the blocking client seldom switches threads."""
         with closing(Watch(self._connection, types.prefix_range(prefix), max(after, 0))) as watch:
             await self._connection.persist("failed to start a watch", watch.check_access)
@@ -358,7 +357,7 @@ class View:
         """
         self._connection.process.claim()
         since = self._mirror.stale_since
-        return None if since is None else datetime.fromtimestamp(since, timezone.utc)
+        return None if since is None else datetime.fromtimestamp(since, UTC)
 
     async def wait(self, after: int, timeout: float | None = None) -> Snapshot | None:
         """Return a snapshot whose revision is above `after`, as soon as there is one.
@@ -369,8 +368,8 @@ class View:
             NotApplied: The view has failed permanently (e.g. `Denied` or `ClusterIdMismatch`).
             RuntimeError: The view is not open yet.
         """
-        with suppress(asyncio.TimeoutError):
-            async with time_limit(timeout):
+        with suppress(TimeoutError):
+            async with asyncio.timeout(timeout):
                 while self.snapshot.revision <= after and not self._is_closed:
                     await self._changed.wait()
         return self.snapshot if self.snapshot.revision > after else None
@@ -381,16 +380,16 @@ class View:
         if self._loop:
             await asyncio.wait([self._loop.task])
 
-    async def __aiter__(self) -> AsyncGenerator[Snapshot, None]:
+    async def __aiter__(self) -> AsyncGenerator[Snapshot]:
         revision = -1
         while (snapshot := await self.wait(revision)) is not None:
             revision = snapshot.revision
             yield snapshot
 
-    def __await__(self) -> Generator[Any, None, "View"]:
+    def __await__(self) -> Generator[Any, None, View]:
         return self.__aenter__().__await__()
 
-    async def __aenter__(self) -> "View":
+    async def __aenter__(self) -> View:
         if self._snapshot is None:
             await self._mirror.read()
             self._connection.check()

@@ -74,7 +74,7 @@ class Server:
             self.process.wait()
         shutil.rmtree(self._directory, ignore_errors=True)
 
-    def __enter__(self) -> "Server":
+    def __enter__(self) -> Server:
         return self
 
     def __exit__(self, *exception: object) -> None:
