@@ -97,8 +97,25 @@
             <arg>-Werror</arg>
             <!-- Otherwise the first call spends much of its timeout on generating code. -->
             <arg>-XDstringConcat=inline</arg>
+            <!-- pawl.junit is compiled with the module, but is shipped in the testing jar.
+                 It finds JUnit on the class path. With `requires static`, Surefire would move
+                 JUnit to the module path, where a modular application's tests cannot read it. -->
+            <arg>--add-reads=pawl=ALL-UNNAMED</arg>
           </compilerArgs>
         </configuration>
+        <executions>
+          <!-- The tests run on the class path, and need more of the JDK than the library. -->
+          <execution>
+            <id>default-testCompile</id>
+            <configuration>
+              <useModulePath>false</useModulePath>
+              <compilerArgs>
+                <arg>-Xlint:all</arg>
+                <arg>-Werror</arg>
+              </compilerArgs>
+            </configuration>
+          </execution>
+        </executions>
       </plugin>
       <plugin>
         <artifactId>maven-surefire-plugin</artifactId>
@@ -109,8 +126,26 @@
           <systemPropertyVariables>
             <junit.jupiter.execution.timeout.default>2m</junit.jupiter.execution.timeout.default>
             <pawl.version>${project.version}</pawl.version>
+            <pawl.jar>${project.build.directory}/${project.build.finalName}.jar</pawl.jar>
           </systemPropertyVariables>
+          <useModulePath>false</useModulePath>
         </configuration>
+        <executions>
+          <!-- These tests need the jars. -->
+          <execution>
+            <id>test-jars</id>
+            <phase>integration-test</phase>
+            <goals>
+              <goal>test</goal>
+            </goals>
+            <configuration>
+              <includes>
+                <include>**/*IT.java</include>
+              </includes>
+              <failIfNoTests>true</failIfNoTests>
+            </configuration>
+          </execution>
+        </executions>
       </plugin>
       <plugin>
         <artifactId>maven-jar-plugin</artifactId>
@@ -123,11 +158,6 @@
                 <exclude>pawl/junit/**</exclude>
                 <exclude>pawl/testing/**</exclude>
               </excludes>
-              <archive>
-                <manifestEntries>
-                  <Automatic-Module-Name>pawl</Automatic-Module-Name>
-                </manifestEntries>
-              </archive>
             </configuration>
           </execution>
           <!-- The server for the tests of a program has a jar of its own. -->

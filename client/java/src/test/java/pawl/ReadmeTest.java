@@ -5,7 +5,6 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import static pawl.Programs.await;
 import static pawl.Programs.pawlctl;
 
-import com.google.gson.JsonParser;
 import java.io.File;
 import java.lang.reflect.Method;
 import java.net.URL;
@@ -23,7 +22,6 @@ import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.api.io.TempDir;
-import org.pcollections.TreePMap;
 import pawl.junit.PawlExtension;
 import pawl.testing.TestServer;
 
@@ -52,13 +50,9 @@ class ReadmeTest {
   }
 
   private void start(String example, TestServer server) throws Exception {
-    startJava(server, "-cp", directory + File.pathSeparator + CLASS_PATH, example);
-  }
-
-  private void startJava(TestServer server, String... arguments) throws Exception {
     String java = Path.of(System.getProperty("java.home"), "bin", "java").toString();
     ProcessBuilder builder = new ProcessBuilder(java, "-XX:TieredStopAtLevel=1");
-    builder.command().addAll(List.of(arguments));
+    builder.command().addAll(List.of("-cp", directory + File.pathSeparator + CLASS_PATH, example));
     builder.environment().keySet().removeIf(name -> name.matches("(PAWL|ETCD)CTL_.*"));
     builder.environment().keySet().removeIf(name -> name.startsWith("ETCDCTL_"));
     builder.environment().put("PAWLCTL_ENDPOINTS", server.endpoint());
@@ -109,39 +103,6 @@ class ReadmeTest {
     assertEquals(
         List.of(Bytes.of("accounts/last")),
         client.getPrefix("accounts/").stream().map(KeyValue::key).toList());
-  }
-
-  private static String locationOf(Class<?> type) throws Exception {
-    return Path.of(type.getProtectionDomain().getCodeSource().getLocation().toURI()).toString();
-  }
-
-  private static void runTool(String name, String... arguments) {
-    var tool = java.util.spi.ToolProvider.findFirst(name).orElseThrow();
-    assertEquals(0, tool.run(System.out, System.err, arguments));
-  }
-
-  @Test
-  void transferRunsAsAModule(TestServer server, @TempDir Path app) throws Exception {
-    Matcher requires =
-        Pattern.compile("`(requires .*?)`").matcher(Files.readString(Path.of("README.md")));
-    assertTrue(requires.find());
-    Path module = app.resolve("module-info.java");
-    Files.writeString(module, "module app { " + requires.group(1) + " }");
-    Path source = app.resolve("Transfer.java");
-    Files.writeString(
-        source, "package app;" + Files.readString(directory.resolve("Transfer.java")));
-
-    // Maven builds the library's jar only after the tests.
-    String jar = app.resolve("pawl.jar").toString();
-    runTool("jar", "-cf", jar, "-C", locationOf(Client.class), ".");
-    String classes = app.resolve("classes").toString();
-    String libraries =
-        String.join(
-            File.pathSeparator, jar, locationOf(JsonParser.class), locationOf(TreePMap.class));
-    runTool("javac", "-d", classes, "-p", libraries, module.toString(), source.toString());
-
-    startJava(server, "-p", classes + File.pathSeparator + libraries, "-m", "app/app.Transfer");
-    assertEquals(0, process.waitFor());
   }
 
   @Test
