@@ -227,12 +227,8 @@ class LoopThread:
         self._finalizer = multiprocessing.util.Finalize(None, self._end_child, exitpriority=-99)
 
     def _end_child(self) -> None:
-        """Close the client in a multiprocessing child, after waiting for the child's threads.
-
-        Such a child skips atexit, and has not yet joined its threads at this point.
-        """
+        """Close an inherited client in a multiprocessing child, which discards atexit handlers."""
         if multiprocessing.parent_process():
-            threading._shutdown()  # type: ignore[attr-defined]
             self.close()
 
     def _hide_from_greenlets(self) -> None:
