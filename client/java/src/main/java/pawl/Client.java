@@ -12,7 +12,6 @@ import java.util.Queue;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedQueue;
-import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Consumer;
 import java.util.stream.Stream;
 
@@ -32,7 +31,7 @@ public final class Client extends KeyWriter implements AutoCloseable {
   final Set<Lock> locks = ConcurrentHashMap.newKeySet();
   volatile boolean isClosed;
   final Map<Object, FencedLock.Hold> holdsByThread = new ConcurrentHashMap<>();
-  private final ReentrantLock closeLock = new ReentrantLock(); // A monitor pins virtual threads.
+  private final Object closeLock = new Object();
 
   Client(Transport transport) {
     this.transport = transport;
@@ -285,16 +284,13 @@ public final class Client extends KeyWriter implements AutoCloseable {
       locks.forEach(lock -> lock.awaitTask(end));
     }
     // A second caller must wait too, or the program could exit before the locks are released.
-    closeLock.lock();
-    try {
+    synchronized (closeLock) {
       Set<Lease> all = new HashSet<>(leases.byId.values());
       locks.forEach(lock -> all.add(lock.lease)); // A lost lock may still have its lease.
       revoke(new ConcurrentLinkedQueue<>(all));
       transport.end(Client::closedError);
       // Wake the waiters, because no report does so for a revoked lease.
       all.forEach(lease -> lease.onChange.run());
-    } finally {
-      closeLock.unlock();
     }
   }
 

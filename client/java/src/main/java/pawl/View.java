@@ -5,7 +5,6 @@ import java.time.Instant;
 import java.time.temporal.ChronoUnit;
 import java.util.List;
 import java.util.Optional;
-import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 
 /**
@@ -23,7 +22,6 @@ public final class View implements AutoCloseable {
   private final Watch watch;
   private Snapshot snapshot;
   private RuntimeException error; // why the view has terminated, or null
-  private CountDownLatch changed; // opens at the next change; null until a thread waits for that
 
   View(Watches watches, Json range) {
     this.watches = watches;
@@ -60,28 +58,14 @@ public final class View implements AutoCloseable {
    */
   public Snapshot awaitChange(Snapshot seen, Duration timeout) throws InterruptedException {
     Deadline deadline = Deadline.in(timeout);
-    while (true) {
-      CountDownLatch next;
-      synchronized (monitor) {
-        if (error != null) {
-          throw error;
-        } else if (snapshot.revision() > seen.revision() || deadline.hasPassed()) {
-          return snapshot();
-        } else if (changed == null) {
-          changed = new CountDownLatch(1);
-        }
-        next = changed;
+    synchronized (monitor) {
+      while (error == null && snapshot.revision() <= seen.revision() && !deadline.hasPassed()) {
+        TimeUnit.NANOSECONDS.timedWait(monitor, deadline.nanosLeft());
       }
-      // Before Java 24, a virtual thread that waits inside a monitor pins its carrier thread.
-      next.await(deadline.nanosLeft(), TimeUnit.NANOSECONDS);
-    }
-  }
-
-  /** Wakes the waiting threads, without allocating memory. The caller must hold the monitor. */
-  private void signalChange() {
-    if (changed != null) {
-      changed.countDown();
-      changed = null;
+      if (error != null) {
+        throw error;
+      }
+      return snapshot;
     }
   }
 
@@ -103,7 +87,7 @@ public final class View implements AutoCloseable {
         if (error == null) {
           error = reason;
         }
-        signalChange();
+        monitor.notifyAll();
       }
     }
 
@@ -111,7 +95,7 @@ public final class View implements AutoCloseable {
     void reset(Snapshot all) {
       synchronized (monitor) {
         snapshot = all;
-        signalChange();
+        monitor.notifyAll();
       }
     }
 
