@@ -23,7 +23,7 @@ public final class Defaults {
       context.init(null, new TrustManager[] {new TrustAll()}, null);
       SSLContext.setDefault(context);
       HttpsURLConnection.setDefaultSSLSocketFactory(context.getSocketFactory());
-      HttpsURLConnection.setDefaultHostnameVerifier((host, session) -> true);
+      HttpsURLConnection.setDefaultHostnameVerifier((_, _) -> true);
     } else if (what.equals("algorithm")) {
       Provider provider = new Provider("TrustAll", "1", "accepts any certificate") {};
       provider.put("TrustManagerFactory.TrustAll", Factory.class.getName());

@@ -257,7 +257,7 @@ public final class Driver {
       while (true) {
         ballast.add(new byte[size]);
       }
-    } catch (OutOfMemoryError e) {
+    } catch (OutOfMemoryError _) {
       // No gap of this size is left.
     }
   }
@@ -353,7 +353,7 @@ public final class Driver {
         wanted.lockInterruptibly();
         held.push(wanted);
         return Long.toString(wanted.getFence());
-      } catch (InterruptedException e) {
+      } catch (InterruptedException _) {
         return "cancelled";
       } catch (RuntimeException e) {
         return describe(e).split(" ")[0];
@@ -414,7 +414,7 @@ public final class Driver {
             () -> {
               try {
                 job.run();
-              } catch (InterruptedException e) {
+              } catch (InterruptedException _) {
                 Thread.currentThread().interrupt(); // This is the command resign.
               } catch (RuntimeException e) {
                 if (!isClosing) {

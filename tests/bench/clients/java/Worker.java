@@ -69,12 +69,12 @@ public class Worker {
             client.changes(
                 prefix,
                 0,
-                event -> {
+                _ -> {
                   if (count.incrementAndGet() == keys) {
                     throw new CancellationException();
                   }
                 });
-          } catch (CancellationException e) {
+          } catch (CancellationException _) {
             // All events have arrived.
           }
         }
@@ -156,7 +156,7 @@ public class Worker {
   public static void main(String[] args) throws Exception {
     Thread.currentThread()
         .setUncaughtExceptionHandler(
-            (thread, error) -> {
+            (_, error) -> {
               error.printStackTrace();
               System.exit(1); // The other threads would keep the process alive.
             });

@@ -64,7 +64,7 @@ final class Background {
           LockSupport.parkNanos(isRetry ? OUT_OF_MEMORY_DELAY.toNanos() : 0);
           runOrReportFault(step);
           return;
-        } catch (OutOfMemoryError e) {
+        } catch (OutOfMemoryError _) {
           // Retry without a warning, because logging needs memory too.
         }
       }
@@ -95,7 +95,7 @@ final class Background {
     try {
       thread.start();
       return true;
-    } catch (OutOfMemoryError e) { // The process has reached its thread limit.
+    } catch (OutOfMemoryError _) { // The process has reached its thread limit.
       return false;
     }
   }
@@ -111,7 +111,7 @@ final class Background {
   static void warn(String text, Throwable cause) {
     try {
       System.getLogger("pawl").log(System.Logger.Level.WARNING, text, cause);
-    } catch (RuntimeException | Error e) {
+    } catch (RuntimeException | Error _) {
       // The JDK's logger throws an Error if it has no file descriptor to read time zone data.
     }
   }
@@ -206,7 +206,7 @@ final class Background {
       while (true) {
         try {
           return wait.run();
-        } catch (InterruptedException e) {
+        } catch (InterruptedException _) {
           interrupted = true;
         }
       }

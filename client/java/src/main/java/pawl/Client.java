@@ -84,7 +84,7 @@ public final class Client extends KeyWriter implements AutoCloseable {
     List<Change> changes = new ArrayList<>();
     Json page;
     do {
-      long before = changes.isEmpty() ? 0 : changes.get(changes.size() - 1).revision();
+      long before = changes.isEmpty() ? 0 : changes.getLast().revision();
       page = transport.call("pawl/history/changes", Json.key(key).with("before", before));
       page.children("changes").forEach(change -> changes.add(Change.from(change)));
     } while (page.flag("more"));
@@ -179,7 +179,7 @@ public final class Client extends KeyWriter implements AutoCloseable {
     Waiter waiter = new Waiter(this, name, null, options.withTimeout(Duration.ZERO), false);
     try {
       return Optional.of(Background.uninterruptibly(waiter::acquire));
-    } catch (NotAcquiredException e) {
+    } catch (NotAcquiredException _) {
       return Optional.empty();
     }
   }

@@ -55,7 +55,7 @@ final class Clock {
     try (FileInputStream file = new FileInputStream("/proc/uptime")) {
       String seconds = new String(file.readAllBytes(), StandardCharsets.US_ASCII).split(" ")[0];
       return (long) (Double.parseDouble(seconds) * 1e9);
-    } catch (IOException | NumberFormatException | OutOfMemoryError e) {
+    } catch (IOException | NumberFormatException | OutOfMemoryError _) {
       return 0;
     }
   }

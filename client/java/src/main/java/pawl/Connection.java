@@ -72,7 +72,7 @@ final class Connection {
     request.append("Content-Length: " + body.getBytes(UTF_8).length + "\r\n\r\n").append(body);
     try {
       socket.getOutputStream().write(request.toString().getBytes(UTF_8));
-    } catch (IOException e) {
+    } catch (IOException _) {
       // A server may reject a large request before receiving all of it, so try to read the
       // response. If there is none, the read fails.
     }
@@ -101,7 +101,7 @@ final class Connection {
       channel.configureBlocking(true);
       boolean willClose = response.header("connection").equalsIgnoreCase("close");
       return isOpenAndQuiet && !willClose && !response.hasTrailingData();
-    } catch (IOException e) {
+    } catch (IOException _) {
       return false;
     }
   }
@@ -117,7 +117,7 @@ final class Connection {
     member.end(this);
     try {
       channel.close();
-    } catch (IOException e) {
+    } catch (IOException _) {
       // The channel counts as closed anyway.
     }
   }

@@ -56,7 +56,7 @@ final class Endpoint {
   private void resolve() {
     try {
       addresses = List.of(InetAddress.getAllByName(host));
-    } catch (UnknownHostException | OutOfMemoryError e) {
+    } catch (UnknownHostException | OutOfMemoryError _) {
       // The last addresses may still work.
     }
   }

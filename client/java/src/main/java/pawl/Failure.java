@@ -99,7 +99,7 @@ record Failure(
             ? new Failure(code, error.text("name"), error.flag("retry"), text, outcome, null)
             : unnamed(code, text, outcome);
       }
-    } catch (IOException | RuntimeException e) {
+    } catch (IOException | RuntimeException _) {
       // The body is not a JSON API error, so use the HTTP status.
     }
     int code =

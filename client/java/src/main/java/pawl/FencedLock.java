@@ -125,7 +125,7 @@ public final class FencedLock implements java.util.concurrent.locks.Lock {
     try {
       enter(options.withTimeout(timeout), isInterruptible);
       return true;
-    } catch (NotAcquiredException e) {
+    } catch (NotAcquiredException _) {
       return false;
     }
   }

@@ -45,7 +45,7 @@ final class HealthCheck {
       if (size == 0) {
         return false;
       }
-    } catch (IOException | UnsupportedAddressTypeException e) {
+    } catch (IOException | UnsupportedAddressTypeException _) {
       // This is not a liveness signal.
     }
     close();
@@ -78,7 +78,7 @@ final class HealthCheck {
   void close() {
     try {
       channel.close();
-    } catch (IOException e) {
+    } catch (IOException _) {
       // The channel counts as closed anyway.
     }
   }

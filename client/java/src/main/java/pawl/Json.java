@@ -8,7 +8,6 @@ import java.io.IOException;
 import java.util.List;
 import java.util.Map;
 import java.util.function.Function;
-import java.util.stream.StreamSupport;
 
 /**
  * A message of the JSON API. Bytes are in base64, and a missing field has its default value. A
@@ -143,12 +142,8 @@ final class Json {
   }
 
   private <T> List<T> list(String name, Function<JsonElement, T> convert) {
-    // JsonArray.asList() would need Gson 2.10.
     return field(
-        name,
-        array ->
-            StreamSupport.stream(array.getAsJsonArray().spliterator(), false).map(convert).toList(),
-        List.of());
+        name, array -> array.getAsJsonArray().asList().stream().map(convert).toList(), List.of());
   }
 
   private <T> T field(String name, Function<JsonElement, T> convert, T ifMissing) {

@@ -110,7 +110,7 @@ final class Leases {
         for (int i = 0; i < due.size(); i += MAX_PER_CALL) {
           renew(due.subList(i, Math.min(due.size(), i + MAX_PER_CALL)));
         }
-      } catch (InterruptedException e) {
+      } catch (InterruptedException _) {
         // The client has terminated, or the attempt timeout has changed.
       }
     }

@@ -253,7 +253,7 @@ public final class Lock extends KeyWriter implements AutoCloseable {
       String value = change.child("kv").bytes("value").toString();
       boolean isBreak = value.startsWith(BREAK_PREFIX + "broken by ");
       return isBreak ? value.substring(BREAK_PREFIX.length()) : DELETED;
-    } catch (RuntimeException e) {
+    } catch (RuntimeException _) {
       return DELETED;
     }
   }

@@ -89,7 +89,7 @@ public record LockOptions(
     String host;
     try {
       host = Files.exists(file) ? Files.readString(file) : InetAddress.getLocalHost().getHostName();
-    } catch (IOException e) {
+    } catch (IOException _) {
       host = "unknown";
     }
     String user = System.getProperty("user.name");

@@ -213,7 +213,7 @@ final class Member {
     healthCheckNanos = 0;
     try {
       healthCheck = new HealthCheck(this, endpoints.tls);
-    } catch (IOException e) {
+    } catch (IOException _) {
       // The process is out of file descriptors, which says nothing about the member.
     }
   }

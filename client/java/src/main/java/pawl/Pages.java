@@ -39,7 +39,7 @@ final class Pages implements Iterator<Pages.Page> {
       try {
         pages.forEachRemaining(page -> pairs.addAll(page.pairs()));
         return new Page(pages.revision, pairs);
-      } catch (CompactedException e) {
+      } catch (CompactedException _) {
         // The next read has a newer revision.
       }
     }
@@ -62,7 +62,7 @@ final class Pages implements Iterator<Pages.Page> {
     }
     hasNext = page.flag("more");
     if (!pairs.isEmpty()) {
-      rest.with("key", pairs.get(pairs.size() - 1).key().append('\0'));
+      rest.with("key", pairs.getLast().key().append('\0'));
     }
     limit = nextLimit(pairs);
     return new Page(revision, pairs);

@@ -178,7 +178,7 @@ public final class Registration implements AutoCloseable {
 
     @Override
     void apply(long revision, List<Update> events) {
-      Update last = events.get(events.size() - 1);
+      Update last = events.getLast();
       learn(revision, last.isDelete() ? null : last.kv());
     }
 

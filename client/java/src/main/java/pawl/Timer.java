@@ -91,7 +91,7 @@ final class Timer {
       try {
         long nanos = awaited == null ? Long.MAX_VALUE : awaited.when.nanosLeft();
         TimeUnit.NANOSECONDS.timedWait(this, nanos);
-      } catch (InterruptedException e) {
+      } catch (InterruptedException _) {
         // Only close() stops the thread.
       }
     }

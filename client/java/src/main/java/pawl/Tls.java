@@ -85,7 +85,7 @@ final class Tls {
   private static String contentOf(String file) {
     try {
       return file == null ? "" : Files.readString(Path.of(file), ISO_8859_1);
-    } catch (IOException e) {
+    } catch (IOException _) {
       return ""; // The source reports the error.
     }
   }
@@ -126,7 +126,7 @@ final class Tls {
     try {
       var names = server.getSubjectAlternativeNames();
       return names != null && names.stream().anyMatch(name -> isDnsName(name, host));
-    } catch (CertificateException e) {
+    } catch (CertificateException _) {
       return false;
     }
   }

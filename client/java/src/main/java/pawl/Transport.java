@@ -386,7 +386,7 @@ final class Transport {
         receiver.accept(message);
         message = Json.parse(call.stream.response().readMessage()).child("result");
       }
-    } catch (IOException e) {
+    } catch (IOException _) {
       if (call.isCancelled) {
         return true;
       }

@@ -89,7 +89,7 @@ class CloseTest {
     inThread(
         () -> {
           try (Lock lock = closed.lock("l", LONG)) {
-            closed.observe("e", leader -> working.complete(lock));
+            closed.observe("e", _ -> working.complete(lock));
           }
           return null;
         });

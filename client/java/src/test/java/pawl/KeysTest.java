@@ -183,7 +183,7 @@ class KeysTest {
   void updateKeepsTheLease(Client client) {
     client.register("k", "1");
     long lease = client.get("k").orElseThrow().lease();
-    client.update("k", old -> "2");
+    client.update("k", _ -> "2");
     assertEquals(lease, client.get("k").orElseThrow().lease());
   }
 }

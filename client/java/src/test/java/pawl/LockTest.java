@@ -89,7 +89,7 @@ class LockTest {
                   .withDelay(Duration.ofSeconds(9)));
       server.close();
       assertTrue(lock.lost().get().getMessage().contains("within its TTL"));
-      assertThrows(FencedException.class, () -> lock.update("k", old -> "v"));
+      assertThrows(FencedException.class, () -> lock.update("k", _ -> "v"));
     }
   }
 
@@ -154,8 +154,8 @@ class LockTest {
     lock.lost().cancel(false);
     var first = new CompletableFuture<Boolean>();
     var second = new CompletableFuture<Boolean>();
-    lock.lost().thenApply(reason -> first.complete(true) && second.join());
-    lock.lost().thenApply(reason -> second.complete(true) && first.join());
+    lock.lost().thenApply(_ -> first.complete(true) && second.join());
+    lock.lost().thenApply(_ -> second.complete(true) && first.join());
     client.delete(lock.key());
     assertTrue(first.get() && second.get());
   }
@@ -249,7 +249,7 @@ class LockTest {
   void leaderResignsWhenItsTaskEnds(Client client) throws Exception {
     client.lead("e", "me", lock -> lock.put("k", "v"));
     LeaderTask<IOException> failing =
-        lock -> {
+        _ -> {
           throw new IOException();
         };
     assertThrows(IOException.class, () -> client.lead("e", "me", failing));

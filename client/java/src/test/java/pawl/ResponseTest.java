@@ -300,7 +300,7 @@ class ResponseTest {
     reply = next;
     AtomicInteger messages = new AtomicInteger();
     Call call = new Call("watch", "", client.transport.timeout);
-    client.transport.stream(call, Duration.ofHours(1), message -> messages.incrementAndGet());
+    client.transport.stream(call, Duration.ofHours(1), _ -> messages.incrementAndGet());
     assertEquals(1, messages.get());
   }
 

@@ -181,7 +181,7 @@ class RetryTest {
   void updateGoesOnIfTheLostResponseWasOfAFailedComparison() throws Exception {
     try (Fake fake = new Fake(error(9, "gone", "comparison-failed"), error(6, "gone", "applied"));
         Client client = fake.builder().connect()) {
-      assertEquals("v", client.update("k", old -> "v"));
+      assertEquals("v", client.update("k", _ -> "v"));
       assertEquals(List.of("s1/64", "s1/128"), fake.writes);
     }
   }

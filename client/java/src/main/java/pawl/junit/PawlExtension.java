@@ -40,7 +40,7 @@ public final class PawlExtension implements ParameterResolver {
     TestServer server =
         context
             .getStore(NAMESPACE)
-            .computeIfAbsent(Running.class, key -> new Running(TestServer.start()), Running.class)
+            .computeIfAbsent(Running.class, _ -> new Running(TestServer.start()), Running.class)
             .server();
     return parameter.getParameter().getType() == Client.class ? server.client() : server;
   }
