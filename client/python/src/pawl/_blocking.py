@@ -166,7 +166,9 @@ class Client(Writer):
 
     def __init__(self, core: aio.Client) -> None:
         self._core = core
-        self._thread = LoopThread(core.close, core._connection.timeout, core._connection.process)
+        self._thread = LoopThread(
+            core.close, core._end_work_of, core._connection.timeout, core._connection.process
+        )
 
     def get(self, key: Data) -> KeyValue | None:
         """Return `key` with its value, or None if it does not exist.

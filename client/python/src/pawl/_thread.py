@@ -80,9 +80,13 @@ class LoopThread:
     """
 
     def __init__(
-        self, cleanup: Callable[[], Coroutine[Any, Any, None]], timeout: float, process: Process
+        self,
+        cleanup: Callable[[], Coroutine[Any, Any, None]],
+        end_work_of: Callable[[threading.Thread], None],
+        timeout: float,
+        process: Process,
     ) -> None:
-        self._cleanup = cleanup
+        self._cleanup, self._end_work_of = cleanup, end_work_of
         # The loop counts as blocked after this many seconds without an iteration.
         self._stall_timeout = min(max(timeout, 1), 3600)
         self.process = process
@@ -91,7 +95,7 @@ class LoopThread:
         self._hub = 0  # The thread ID of the hub, the greenlet that schedules all others.
         self._is_closed = False
         self._closing = asyncio.Event()
-        atexit.register(self.close)
+        atexit.register(self._close_at_exit)
         self._add_finalizer()
         multiprocessing.util.register_after_fork(self, LoopThread._add_finalizer)
 
@@ -200,7 +204,12 @@ class LoopThread:
                 return
             self._loop.running.release()
         self._finalizer.cancel()
-        atexit.unregister(self.close)
+        atexit.unregister(self._close_at_exit)
+
+    def _close_at_exit(self) -> None:
+        # The main thread has ended, but under gevent and eventlet its `is_alive()` stays true.
+        self._end_work_of(threading.current_thread())
+        self.close()
 
     def _may_block(self) -> bool:
         """Return False in the event loop or the hub, where a destructor or handler may run.
@@ -229,7 +238,7 @@ class LoopThread:
     def _end_child(self) -> None:
         """Close an inherited client in a multiprocessing child, which discards atexit handlers."""
         if multiprocessing.parent_process():
-            self.close()
+            self._close_at_exit()
 
     def _hide_from_greenlets(self) -> None:
         """Hide the loop from other greenlets, unless this is an OS thread (no parent greenlet)."""

@@ -286,6 +286,12 @@ class Client(_keys.Writer):
                 lock._worker = None
         return any(lock._was_entered for lock in own)
 
+    def _end_work_of(self, worker: object) -> None:
+        """Let `close()` release the locks of a thread that has ended. Any thread may call this."""
+        for lock in list(self._connection.locks):
+            if lock._worker is worker:
+                lock._worker = None
+
     async def _batches(self, prefix: Data, after: int) -> AsyncGenerator[list[WatchEvent]]:
         """Yield the changes in lists, so that the blocking client seldom switches threads."""
         with closing(Watch(self._connection, types.prefix_range(prefix), max(after, 0))) as watch:
