@@ -309,7 +309,7 @@ public final class Driver {
 
   /** The JDK starts its delay scheduler for the driver's call of orTimeout. */
   private String bulkStats() {
-    Set<String> own = Set.of(OWN_THREAD, "CompletableFutureDelayScheduler");
+    Set<String> own = Set.of(OWN_THREAD, "ForkJoinPool.commonPool-delayScheduler");
     long held = bulkLocks.stream().filter(Lock::isHeld).count();
     long views = bulkViews.stream().filter(view -> !view.snapshot().entries().isEmpty()).count();
     long threads =
