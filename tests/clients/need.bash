@@ -27,10 +27,10 @@ need_toolchain() {
 # need_python_packages: those of ./requirements.txt, in $PAWL_WORK/venv.
 need_python_packages() {
     local python=$PAWL_WORK/venv/bin/python
-    python3 -c 'import ensurepip' 2>/dev/null || "$deps" --venv >&2
+    need_toolchain python3 --python
     if ! [ -x "$python" ] || ! "$python" -m pip --version >&2; then
         python3 -m venv --clear "$PAWL_WORK/venv" >&2 ||
-            lacks "the Python module venv (Debian: python3-venv)"
+            lacks "the Python module venv (scripts/deps --python)"
     fi
     "$python" -m pip install -q -r requirements.txt >&2 ||
         lacks "the Python packages of $PWD/requirements.txt"
