@@ -52,7 +52,8 @@ WARN := -Wall -Wextra -Wconversion -Wshadow -Wstrict-prototypes \
 CPPFLAGS_ALL := -D_GNU_SOURCE -D_LARGEFILE64_SOURCE -DPAWL_OWN_BUILD -DPAWL_VERSION=\"$(VERSION)\" \
 	-I. -isystem $(B)/gen $(PKG_CFLAGS) $(CPPFLAGS)
 CFLAGS_ALL := -std=c23 -fno-plt $(WARN) $(CFLAGS) $(SAN)
-LDFLAGS_ALL := -Wl,--as-needed $(LDFLAGS) $(SAN)
+# A crash report names the build ID, which not every compiler adds by default.
+LDFLAGS_ALL := -Wl,--as-needed,--build-id $(LDFLAGS) $(SAN)
 LDFLAGS_SHARED := -shared $(filter-out -pie,$(LDFLAGS_ALL))
 # These flags are for the objects of the installed libraries, which export only the
 # functions of their public headers. objcopy makes all other symbols local, and would

@@ -126,6 +126,7 @@ TEST(crash_is_reported_and_keeps_its_signal, .runs = ARRAY_LENGTH(rows))
     ck_assert_int_ge(read(ends[0], report, sizeof(report) - 1), 0);
     ck_assert_msg(strstr(report, rows[_i].report) != nullptr, "%s", report);
     ck_assert_ptr_null(strstr(report, "53535353")); /* the corrupt stack */
+    ck_assert_ptr_null(strstr(report, "build ID unknown"));
 }
 
 /* For a corrupt heap, glibc writes a message of its own before the signal. */
