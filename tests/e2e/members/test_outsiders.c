@@ -382,7 +382,7 @@ TEST(F06_outsider_stops_only_an_initial_member_without_data)
     cluster_start_with(c, 0, slow);
     /* The member may exit before it has sent its response. */
     wait_until(cluster_log_has(c, 0, "has stopped to prevent a split brain"),
-               (call_as_member(c, ids.cluster, ids.to), short_sleep()));
+               ((void)call_as_member(c, ids.cluster, ids.to), short_sleep()));
     ck_assert_int_eq(cluster_wait_exit(c, 0), OTHER_DATA_STATUS);
     cluster_free(c);
     network_free(net);
