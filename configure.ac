@@ -39,6 +39,7 @@ AC_ARG_VAR([HTTP_PARSER], [llhttp (the default, if the system has it) or http-pa
 AC_CHECK_TOOL([PKG_CONFIG], [pkg-config], [pkg-config])
 
 export CC CPPFLAGS PKG_CONFIG PKG_CONFIG_PATH PROTOC HTTP_PARSER
+compiler_error=$("$srcdir/scripts/check-compiler") || AC_MSG_ERROR([$compiler_error])
 AS_IF(["$srcdir/scripts/check-libraries" --verbose >&AS_MESSAGE_FD], [],
     [AC_MSG_ERROR([libraries or tools are missing or too old; on Debian, run scripts/deps.
 If the libraries of your distribution are too old, use scripts/conda-make; see docs/start/building.md])])

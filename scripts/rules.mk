@@ -13,16 +13,20 @@ TESTS_WANTED := $(if $(filter check% test-programs,$(GOALS)),--test)
 CHECK_LIBRARIES := CC='$(CC)' CPPFLAGS='$(CPPFLAGS)' PKG_CONFIG='$(PKG_CONFIG)' \
 	PROTOC='$(PROTOC)' HTTP_PARSER='$(HTTP_PARSER)' scripts/check-libraries $(TESTS_WANTED)
 are_missing = $(shell $(CHECK_LIBRARIES) $(1) || echo yes)
+compiler_error = $(shell CC='$(CC)' scripts/check-compiler)
 # The installation runs while make reads this file, so -n, -q and -t must be checked here.
 DRY_RUN := $(strip $(foreach f,n q t,$(findstring $(f),$(firstword -$(MAKEFLAGS)))))
 ifeq ($(TESTS_WANTED) $(INSTALL_PACKAGES)$(DRY_RUN),--test yes)
-ifneq ($(call are_missing),)
+ifneq ($(call are_missing)$(compiler_error),)
 $(shell ! command -v apt-get >/dev/null || scripts/deps --test >&2)
 endif
 endif
 ifneq ($(call are_missing,>&2),)
 $(error libraries or tools are missing or too old; on Debian, run $(strip scripts/deps $(TESTS_WANTED)). \
 	If your distribution's libraries are too old, use scripts/conda-make instead of make; see docs/start/building.md)
+endif
+ifneq ($(compiler_error),)
+$(error $(compiler_error))
 endif
 endif
 

@@ -24,7 +24,6 @@ jobs:
         with:
           persist-credentials: false
       - run: apt-get build-dep -y ./packaging
-      - run: scripts/deps # GCC 16
       - run: packaging/make-artefacts source deb
       - run: packaging/check-parser build/artefacts/*
       - uses: actions/upload-artifact@cf430e030ddbb5b0abf93d22962f4752f3646cd9 # v7.0.2

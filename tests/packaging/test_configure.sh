@@ -15,7 +15,7 @@ done
 
 printf '#!/bin/sh\ncase $* in *-std=c23*) exit 1 ;; esac\nexec cc "$@"\n' >old-cc && chmod +x old-cc
 check "a compiler without C23 is named" \
-    exits_with 1 "missing: a compiler for C23*old-cc has version" "$configure" CC="$dir/old-cc"
+    exits_with 1 "error: *old-cc does not support C23" "$configure" CC="$dir/old-cc"
 
 # The first four options are among those that rpm passes to every configure script.
 require "the usual options of a distribution are accepted" capture "$configure" --program-prefix= \
