@@ -43,7 +43,7 @@ static const char *break_reason(const struct pawl_kv *kv)
     return is_break ? (const char *)kv->value.data + strlen(VALUE_PREFIX) : "";
 }
 
-void *history_convert(const void *m)
+static void *history_convert(const void *m)
 {
     const Pawl__V1__ChangesResponse *from = m;
     struct history_page *page = result_for(m, sizeof(*page));

@@ -34,12 +34,8 @@
  * can arrive.
  */
 #define GRACE_MS 1000
-/*
- * The timeout for revoking the lease after a failure, and for looking up why a
- * lock key was deleted.
- */
+/* The timeout for revoking the lease after a failure. */
 #define CLEANUP_MS 1000
-#define REASON_MS 500
 /*
  * How often a wait with cancel_fd polls for its grant if the waiter could not
  * get a descriptor.
@@ -67,7 +63,6 @@ struct pawl_waiter {
     /* The messages, which a running call borrows. */
     Pawl__V1__AcquireRequest acquire;
     Pawl__V1__ReleaseRequest release;
-    Pawl__V1__ChangesRequest changes;
     /* These fields describe the key of the current lease. */
     struct pawl_lock_result *lock; /* NULL until Acquire has returned */
     int64_t first_token;           /* of the first Acquire response, or 0 */
@@ -263,31 +258,6 @@ static void lose_key(struct pawl_waiter *w, const char *reason)
                   reason[0] != '\0' ? text : KEY_DELETED_ERROR);
 }
 
-static void on_last_change(struct job *j, struct reply *reply)
-{
-    const struct pawl_history_result *r = reply->result;
-    bool has_change = r != nullptr && r->n_changes > 0;
-
-    lose_key((struct pawl_waiter *)j, has_change ? r->changes[0].reason : "");
-}
-
-/*
- * The key was deleted while no stream was open, so only its history has the
- * reason.
- */
-static void ask_why_key_ended(struct pawl_waiter *w)
-{
-    pawl__v1__changes_request__init(&w->changes);
-    w->changes.key = bytes_to(w->lock->key);
-    w->changes.limit = 1;
-    job_call(&w->job,
-             &(struct request){REQUEST("/pawl.v1.History/Changes", &w->changes,
-                                       pawl__v1, changes),
-                               .timeout_ms = REASON_MS,
-                               .convert = history_convert},
-             on_last_change);
-}
-
 /* Returns NULL if the current stream has not reported the waiter's key. */
 static const struct report *newest_report(const struct pawl_waiter *w)
 {
@@ -313,7 +283,7 @@ static void check_key(struct pawl_waiter *w)
          * have included this key if it still existed.
          */
         if (w->lock->token <= s->listed_revision) {
-            ask_why_key_ended(w);
+            lose_key(w, "");
         }
     } else if (r->ended) {
         lose_key(w, r->reason);

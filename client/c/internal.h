@@ -63,6 +63,13 @@ enum pawl_status write_run(struct pawl *p, struct request *r,
                            const struct pawl_fence *fence,
                            const char *fenced_path, void *result);
 
+/* ---- lease.c ------------------------------------------------------------- */
+
+/* As pawl_lease_grant(), for the lease of one put. The server revokes it once
+ * that key has been replaced or deleted. */
+enum pawl_status lease_grant_single_use(struct pawl *p, int64_t ttl_s,
+                                        struct pawl_lease_result **result);
+
 /* ---- txn.c --------------------------------------------------------------- */
 
 /*
@@ -78,10 +85,5 @@ void *txn_convert(const void *m);
  */
 void txn_add_range_compare(struct pawl_txn *t, const struct range *range,
                            int64_t revision);
-
-/* ---- history.c ----------------------------------------------------------- */
-
-/* Converts a response to a struct pawl_history_result. */
-void *history_convert(const void *m);
 
 #endif

@@ -266,7 +266,7 @@ enum pawl_status pawl_put_with_ttl(struct pawl *p, struct pawl_bytes key,
                          "ttl_s must be positive, and cannot be combined with "
                          "lease or ignore_lease");
     }
-    st = pawl_lease_grant(p, ttl_s, 0, &grant);
+    st = lease_grant_single_use(p, ttl_s, &grant);
     if (st != PAWL_OK) {
         /* Even if a lease was granted, the key has not been written. */
         return st == PAWL_MAYBE_APPLIED

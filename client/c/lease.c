@@ -6,6 +6,8 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "proto/base/bytes.h"
+
 static void *grant_convert(const void *m)
 {
     const Etcdserverpb__LeaseGrantResponse *from = m;
@@ -16,8 +18,10 @@ static void *grant_convert(const void *m)
     return to;
 }
 
-enum pawl_status pawl_lease_grant(struct pawl *p, int64_t ttl_s, int64_t lease,
-                                  struct pawl_lease_result **result)
+/* metadata is one item, or NULL. */
+static enum pawl_status grant(struct pawl *p, int64_t ttl_s, int64_t lease,
+                              const struct rpc_metadata *metadata,
+                              struct pawl_lease_result **result)
 {
     Etcdserverpb__LeaseGrantRequest m = ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
     const struct request r = {
@@ -27,12 +31,28 @@ enum pawl_status pawl_lease_grant(struct pawl *p, int64_t ttl_s, int64_t lease,
         .retry = lease == 0 ? RETRY_IDEMPOTENT : RETRY_IF_NOT_APPLIED,
         .has_effect = true,
         .sequence = lease == 0 ? SEQUENCE_NONE : SEQUENCE_OPEN,
+        .metadata = metadata,
+        .n_metadata = metadata != nullptr,
         .convert = grant_convert,
     };
 
     m.ttl = ttl_s;
     m.id = lease;
     return call_run_into(p, &r, result);
+}
+
+enum pawl_status pawl_lease_grant(struct pawl *p, int64_t ttl_s, int64_t lease,
+                                  struct pawl_lease_result **result)
+{
+    return grant(p, ttl_s, lease, nullptr, result);
+}
+
+enum pawl_status lease_grant_single_use(struct pawl *p, int64_t ttl_s,
+                                        struct pawl_lease_result **result)
+{
+    const struct rpc_metadata mark = {"pawl-single-use", slice_of_text("true")};
+
+    return grant(p, ttl_s, 0, &mark, result);
 }
 
 static void *renew_convert(const void *m)

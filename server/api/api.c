@@ -85,6 +85,7 @@ void api_free(struct api *api)
         return;
     }
     publisher_stop(&api->publisher, &api->service);
+    spent_revokes_stop(&api->spent, &api->service);
     canceled_writes_stop(&api->writes);
     node_on_permissions(api->service.node, nullptr, nullptr);
     watch_streams_free(api->watches);
@@ -161,6 +162,7 @@ bool api_iteration(struct api *api)
 {
     bool more = subscriptions_iteration(api->subscriptions);
 
+    spent_revokes_iteration(&api->spent, &api->service);
     more = heartbeats_iteration(api->service.heartbeats) || more;
     return waiters_iteration(api->waiters) || more;
 }

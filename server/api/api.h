@@ -14,6 +14,7 @@
 #include "server/api/lease.h"
 #include "server/api/maintenance.h"
 #include "server/api/publish.h"
+#include "server/api/spent.h"
 #include "server/api/storage.h"
 #include "server/api/watch.h"
 #include "server/locks/services.h"
@@ -55,6 +56,7 @@ struct api {
     struct watch_config watch_config;
     struct watch_streams *watches;
     struct publisher publisher;
+    struct spent_revokes spent;
 
     /* The rest belongs to api.c. The times are those of node_now_ms(). */
     struct service_binding *bindings; /* one for each gRPC service */

@@ -21,6 +21,9 @@
  * writes is limited too.
  */
 #define WRITE_OVERHEAD 256
+/* Single-use leases leave this fraction of their client's share for its locks
+ * and sessions. */
+#define LOCK_RESERVE_DIVISOR 16
 
 static bool reject(struct rpc_call *c, enum status st, const char *detail)
 {
@@ -171,6 +174,9 @@ static bool reserve_leases(struct rpc_call *c,
     a->lease = command_lease_to_grant(cmd);
     a->is_acquire =
         cmd->change_case == PAWL__COMMAND__V1__COMMAND__CHANGE_LOCK_ACQUIRE;
+    a->is_single_use =
+        cmd->change_case == PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_GRANT &&
+        metadata_is_single_use(c);
     if (q != nullptr &&
         lease_find_slot(leases, q->lease, q->number % LEASE_SLOTS) == nullptr) {
         a->session = q->lease;
@@ -182,6 +188,10 @@ static bool reserve_leases(struct rpc_call *c,
     }
     user = caller_subject(c).user;
     n_needed = n - lease_exists(leases, a->lease);
+    if (a->is_single_use) {
+        n_needed += leases_used_by(leases, user, rpc_call_peer(c)) /
+                    LOCK_RESERVE_DIVISOR;
+    }
     if (leases_available(leases, s->config.leases_max, user, rpc_call_peer(c)) <
         n_needed) {
         return reject_lease(c);
@@ -280,6 +290,9 @@ void admission_end(struct admission *a, const struct apply_result *result)
 
         if (has_granted) {
             lease_claim_assign(a->claim, a->lease, 0);
+        }
+        if (has_granted && a->is_single_use) {
+            lease_claim_mark_single_use(a->claim, a->lease);
         }
         if (a->slot != 0 && result->is_recorded) {
             lease_claim_assign(a->claim, a->session, a->slot);

@@ -24,6 +24,7 @@ struct admission {
     struct lease_claim *claim;
     int64_t lease;         /* the id of the lease to grant, or 0 */
     bool is_acquire;       /* the lease is granted only if it does not exist */
+    bool is_single_use;    /* the lease is for one put (server/state/lease.h) */
     int64_t session, slot; /* the slot is 0 if no new one is needed */
     struct budget *writer; /* the pending writes of the connection, or NULL */
     size_t bytes;          /* bytes counted in writer */

@@ -155,3 +155,8 @@ bool metadata_wants_exact_ttl(const struct rpc_call *c)
 {
     return is_true(c, "pawl-exact-ttl");
 }
+
+bool metadata_is_single_use(const struct rpc_call *c)
+{
+    return is_true(c, "pawl-single-use");
+}

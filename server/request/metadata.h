@@ -45,5 +45,7 @@ char *metadata_session_text(struct rpc_call *c,
 uint64_t metadata_progress_ms(const struct rpc_call *c);
 /* Does the request have "pawl-exact-ttl: true"? */
 bool metadata_wants_exact_ttl(const struct rpc_call *c);
+/* Does the request have "pawl-single-use: true"? */
+bool metadata_is_single_use(const struct rpc_call *c);
 
 #endif

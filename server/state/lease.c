@@ -64,6 +64,7 @@ struct leases *leases_new(void)
     ls->by_id = index_new();
     ls->attachments = index_new();
     TAILQ_INIT(&ls->checkpoint_queue);
+    TAILQ_INIT(&ls->spent);
     return ls;
 }
 
@@ -185,6 +186,51 @@ void leases_cancel_claims(struct leases *ls)
     }
 }
 
+/* ---- single-use leases --------------------------------------------------- */
+
+void lease_claim_mark_single_use(const struct lease_claim *claim, int64_t id)
+{
+    struct lease *l =
+        claim->leases != nullptr ? lease_find(claim->leases, id) : nullptr;
+
+    if (l != nullptr) {
+        l->use = LEASE_SINGLE_USE;
+    }
+}
+
+static void remove_from_spent(struct leases *ls, struct lease *l)
+{
+    if (l->use == LEASE_SPENT) {
+        TAILQ_REMOVE(&ls->spent, l, spent_link);
+        l->use = LEASE_SINGLE_USE;
+    }
+}
+
+static void add_to_spent(struct leases *ls, struct lease *l)
+{
+    remove_from_spent(ls, l);
+    if (l->use == LEASE_SINGLE_USE) {
+        l->use = LEASE_SPENT;
+        l->spent_ms = ls->spent_now_ms;
+        TAILQ_INSERT_TAIL(&ls->spent, l, spent_link);
+    }
+}
+
+int64_t leases_take_spent(struct leases *ls, uint64_t now_ms)
+{
+    struct lease *l;
+
+    ls->spent_now_ms = now_ms;
+    while ((l = TAILQ_FIRST(&ls->spent)) != nullptr &&
+           l->spent_ms + LEASE_SPENT_MS <= now_ms) {
+        remove_from_spent(ls, l);
+        if (lease_key_count(ls, l->id) == 0) {
+            return l->id;
+        }
+    }
+    return 0;
+}
+
 /* ---- permissions --------------------------------------------------------- */
 
 struct lease_access_cache *lease_access_cache(const struct leases *ls,
@@ -256,6 +302,7 @@ enum status lease_revoke(struct leases *ls, int64_t id)
     ls->n_checkpointed -= l->checkpointed_ms != 0;
     ls->n_slots -= (size_t)__builtin_popcountll(l->used_slots);
     leasetimer_revoked(ls, l);
+    remove_from_spent(ls, l);
     index_remove(ls->by_id, &l->item);
     free_lease(&l->item);
     return ST_OK;
@@ -360,6 +407,7 @@ void lease_detach(struct leases *ls, int64_t id, struct slice key)
     l = lease_find(ls, id);
     if (l != nullptr) {
         l->access_cache = (struct lease_access_cache){};
+        add_to_spent(ls, l);
     }
 }
 

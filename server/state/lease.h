@@ -62,6 +62,24 @@ void lease_claim_free(struct lease_claim *claim); /* accepts NULL */
  * still be freed. */
 void leases_cancel_claims(struct leases *ls);
 
+/* ---- single-use leases --------------------------------------------------- */
+
+/*
+ * A put with a TTL grants a lease for that one key, and no client ever revokes
+ * it. Such a lease is spent when its key has been replaced or deleted. Only the
+ * member that has proposed the grant knows of this use, and only in memory; if
+ * it forgets, the lease expires as any other does.
+ */
+void lease_claim_mark_single_use(const struct lease_claim *claim, int64_t id);
+/*
+ * Returns the id of a single-use lease that has had a key, and has had none for
+ * LEASE_SPENT_MS; or 0. Each is returned once. The delay lets a program move a
+ * key to another name together with its lease. now_ms also dates the keys that
+ * are detached until the next call.
+ */
+#define LEASE_SPENT_MS 1000
+int64_t leases_take_spent(struct leases *ls, uint64_t now_ms);
+
 /* ---- permissions --------------------------------------------------------- */
 
 /*

@@ -58,6 +58,10 @@ struct lease {
     struct lease_access_cache access_cache;
     /* The user that has granted the lease. */
     struct lease_owner owner;
+    /* Not replicated: see "single-use leases" in lease.h. */
+    enum { LEASE_REUSABLE, LEASE_SINGLE_USE, LEASE_SPENT } use;
+    uint64_t spent_ms; /* if LEASE_SPENT: when it last lost a key */
+    TAILQ_ENTRY(lease) spent_link;
     /*
      * True if the TTL countdown has not started yet. Applying a grant or a
      * renewal reads no clock, so the countdown starts with the next call that
@@ -116,6 +120,9 @@ struct leases {
      * applied yet.
      */
     LIST_HEAD(, lease_claim) claims;
+    /* The leases that are LEASE_SPENT, in the order of spent_ms. */
+    struct lease_list spent;
+    uint64_t spent_now_ms; /* the time of the last leases_take_spent() */
     /* The lease time as of the last applied checkpoint. */
     uint64_t time_ms;
     /* The number of leases whose checkpointed_ms is not 0. */

@@ -5,6 +5,7 @@
 
 #include <stdio.h>
 
+#include "proto/base/bytes.h"
 #include "tests/suite.h"
 
 #define LIMIT 100
@@ -112,6 +113,71 @@ TEST(lease_keeps_its_client_when_another_one_uses_it)
     ck_assert_uint_eq(leases_used_by(leases, nullptr, other), 1);
     ck_assert_int_eq(lease_revoke(leases, 1), ST_OK);
     ck_assert_uint_eq(leases_used_by(leases, nullptr, other), 0);
+}
+
+/* ---- single-use leases --------------------------------------------------- */
+
+#define KEY slice_of_text("k")
+
+static void grant_single_use(int64_t id)
+{
+    struct lease_claim *claim = leases_claim(leases, 1, nullptr, GREEDY);
+
+    ck_assert_int_eq(lease_grant(leases, id, 60, 1), ST_OK);
+    lease_claim_mark_single_use(claim, id);
+    lease_claim_free(claim);
+}
+
+static void spend(int64_t id)
+{
+    lease_attach(leases, id, KEY);
+    lease_detach(leases, id, KEY);
+}
+
+TEST(single_use_lease_is_spent_once_after_its_key_has_left)
+{
+    grant_single_use(1);
+    ck_assert_int_eq(leases_take_spent(leases, 5000), 0);
+    spend(1);
+    ck_assert_int_eq(leases_take_spent(leases, 4999 + LEASE_SPENT_MS), 0);
+    ck_assert_int_eq(leases_take_spent(leases, 5000 + LEASE_SPENT_MS), 1);
+    ck_assert_int_eq(leases_take_spent(leases, 5000 + LEASE_SPENT_MS), 0);
+}
+
+TEST(lease_that_is_unmarked_or_unused_or_revoked_is_never_spent)
+{
+    ck_assert_int_eq(lease_grant(leases, 1, 60, 1), ST_OK);
+    spend(1);
+    grant_single_use(2);
+    grant_single_use(3);
+    spend(3);
+    ck_assert_int_eq(lease_revoke(leases, 3), ST_OK);
+    ck_assert_int_eq(lease_grant(leases, 3, 60, 2), ST_OK);
+    spend(3);
+    ck_assert_int_eq(leases_take_spent(leases, 100000), 0);
+}
+
+TEST(single_use_lease_that_gets_another_key_is_kept_until_that_has_left)
+{
+    grant_single_use(1);
+    spend(1);
+    spend(1);
+    lease_attach(leases, 1, KEY);
+    ck_assert_int_eq(leases_take_spent(leases, 100000), 0);
+    lease_detach(leases, 1, KEY);
+    ck_assert_int_eq(leases_take_spent(leases, 200000), 1);
+}
+
+TEST(grant_before_an_installed_snapshot_marks_no_lease)
+{
+    struct lease_claim *claim = leases_claim(leases, 1, nullptr, GREEDY);
+
+    ck_assert_int_eq(lease_grant(leases, 1, 60, 1), ST_OK);
+    leases_cancel_claims(leases);
+    lease_claim_mark_single_use(claim, 1);
+    lease_claim_free(claim);
+    spend(1);
+    ck_assert_int_eq(leases_take_spent(leases, 100000), 0);
 }
 
 int main(void)
