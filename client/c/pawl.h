@@ -271,9 +271,10 @@ typedef void pawl_listener(void *context, bool state);
 
 /*
  * Set the connection listener; NULL removes it. It is called with false when no
- * server has served the handle for call_timeout_ms, and with true at the next
- * response. An idle handle detects nothing. Returns PAWL_LIMIT_EXCEEDED if the
- * process cannot create the thread.
+ * server has served the handle for call_timeout_ms, or when another cluster has
+ * responded, and with true at the next response of its own cluster. An idle
+ * handle detects nothing. Returns PAWL_LIMIT_EXCEEDED if the process cannot
+ * create the thread.
  */
 PAWL_API enum pawl_status
 pawl_on_connection(struct pawl *p, pawl_listener *listener, void *context);
@@ -433,6 +434,7 @@ PAWL_API enum pawl_status pawl_put(struct pawl *p, struct pawl_bytes key,
  * Like pawl_put(), but the key is deleted after ttl_s seconds, even if this
  * process still runs. It is attached to a new lease, which nothing renews. A
  * later put replaces or removes the expiry, unless it has ignore_lease. The
+ * server revokes the lease once it has no key, so do not use it for others. The
  * grant and the put are two calls, each with its own timeout.
  *
  * PAWL_INVALID    ttl_s is not positive, or lease or ignore_lease is set

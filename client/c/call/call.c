@@ -241,7 +241,9 @@ static void record_health(const struct attempt *a,
     if (!is_decided && (d->retry || is_write(a->request))) {
         breaker_trip(b, clock_ms());
     }
-    if (retry_has_no_response(d->status)) {
+    if (d->status == PAWL_CLUSTER_ID_MISMATCH) {
+        listener_set(a->p->shared->listeners, &a->p->shared->reachable, false);
+    } else if (retry_has_no_response(d->status)) {
         pawl_record_unserved(a->p, a->start_ms);
     } else {
         pawl_record_served(a->p);
@@ -263,6 +265,9 @@ static struct retry_decision classify_attempt(struct call *c, enum step step,
     if (d.status != PAWL_OK) {
         c->n_attempts++;
         failures_add(&c->failures, a->endpoint, &a->outcome);
+    }
+    if (step == STEP_LOGIN && outcome_error(&a->outcome) == ST_AUTH_FAILED) {
+        login_record_rejection(c->p);
     }
     record_health(a, &d);
     return d;
@@ -322,6 +327,10 @@ static void record(struct call *c, enum step step, const struct attempt *a,
     c->p->symptoms = symptoms_of(outcome_error(&a->outcome), text);
     if (d->status == PAWL_OK) {
         (void)pawl_succeed(c->p);
+    } else if (d->status == PAWL_CLUSTER_ID_MISMATCH) {
+        (void)pawl_fail(
+            c->p, d->status,
+            "%s; if the cluster was recovered, restart this program", text);
     } else if (reply->is_rejection || is_decided_read) {
         (void)pawl_fail(c->p, d->status, "%s",
                         text[0] != '\0' ? text
@@ -567,6 +576,18 @@ static void end_early(struct call *c, const char *why)
     end(c);
 }
 
+/* Ends the call as the last login has ended. */
+static void end_as_denied(struct call *c)
+{
+    c->reply.status =
+        pawl_fail(c->p, PAWL_DENIED, "%s", status_text(ST_AUTH_FAILED));
+    c->reply.cause = c->p->cause = CAUSE_NONE;
+    c->reply.is_transient = c->p->shared->has_logged_in;
+    c->reply.is_rejection = true;
+    c->p->symptoms = symptoms_of(ST_AUTH_FAILED, nullptr);
+    end(c);
+}
+
 static void on_backoff_end(struct attempt *a);
 
 static void schedule_attempt(struct call *c, uint64_t ms)
@@ -645,6 +666,8 @@ static void on_backoff_end(struct attempt *a)
         end(c);
     } else if (c->is_cancelled) {
         end_early(c, "interrupted");
+    } else if (login_is_paused(p)) {
+        end_as_denied(c);
     } else if (!must_wait(c)) {
         start_attempt(c);
     } else if (remaining_ms(c) == 0) {

@@ -48,6 +48,8 @@ struct shared_state {
     _Atomic uint64_t served_ms; /* when a server last served a request */
     /* the first failed attempt since then; 0: none */
     _Atomic uint64_t failing_ms;
+    /* The pause after the last rejected password, and its end; see login.c. */
+    _Atomic uint64_t login_pause_ms, next_login_ms;
     struct listeners *listeners;
     struct listener reachable; /* for pawl_on_connection() */
 };

@@ -3,10 +3,16 @@
  *
  * Each request carries the token. While authentication is off there is no
  * token, and requests go without one.
+ *
+ * A login costs the server a bcrypt hash. So after a rejected password, the
+ * handle and its engine pause their logins, for twice as long each time.
  */
 #include "client/c/call/internal.h"
 
 #include <stdlib.h>
+
+#define PAUSE_FIRST_MS 500
+#define PAUSE_MAX_MS 10000
 
 static void set_token(struct pawl *p, const char *token)
 {
@@ -23,6 +29,7 @@ static bool take_token(void *context, const ProtobufCMessage *m)
     struct pawl *p = context;
 
     p->shared->has_logged_in = true;
+    p->shared->login_pause_ms = 0;
     set_token(p, ((const Etcdserverpb__AuthenticateResponse *)m)->token);
     return true;
 }
@@ -51,6 +58,20 @@ bool login_step_done(struct pawl *p, const struct retry_decision *d)
         set_token(p, "");
     }
     return p->token != nullptr;
+}
+
+void login_record_rejection(struct pawl *p)
+{
+    struct shared_state *s = p->shared;
+    uint64_t ms = MIN(MAX(2 * s->login_pause_ms, PAUSE_FIRST_MS), PAUSE_MAX_MS);
+
+    s->login_pause_ms = ms;
+    s->next_login_ms = clock_ms() + ms;
+}
+
+bool login_is_paused(const struct pawl *p)
+{
+    return p->token == nullptr && clock_ms() < p->shared->next_login_ms;
 }
 
 bool login_again(struct pawl *p, unsigned n_tokens, unsigned *rejections)

@@ -316,6 +316,7 @@ static void reset(enum start start)
     free(p->token);
     p->token = nullptr;
     p->login_ms = p->session.requested_ms = 0;
+    p->shared->next_login_ms = 0;
     session_forget(&p->session);
     if (start != NEW_HANDLE) {
         model.token = model.n_logins = model.session = model.n_sessions = 1;
