@@ -20,11 +20,12 @@
  * the key is missing. With an etcd server that can happen, and the next
  * transaction corrects it.
  */
-#include "client/c/keepalive.h"
+#include "client/c/register.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "client/c/keepalive.h"
 #include "proto/base/bytes.h"
 
 #define TTL_S 10
@@ -41,7 +42,9 @@ struct pawl_registration {
     /* The last transaction; a running call borrows these fields. */
     struct pawl_txn *txn;
     Etcdserverpb__TxnRequest message;
-    struct rpc_metadata metadata[2];
+    /* The fence, if there is one, and then the session and sequence number. */
+    struct rpc_metadata metadata[4];
+    size_t n_fence_items; /* 0 or 2 */
     /* The sequence number of that transaction in the lease's session. */
     uint64_t sequence;
     char sequence_text[24];
@@ -198,13 +201,22 @@ static void on_put(struct job *j, struct reply *reply)
 static void put_key(struct pawl_registration *r)
 {
     struct slice session = {r->lease->session.data, r->lease->session.size};
+    size_t n = r->n_fence_items;
+    struct request request = {
+        ETCD_REQUEST("KV/Txn", &r->message, txn),
+        .has_effect = true,
+        .metadata = r->metadata,
+        .n_metadata = n + (session.size > 0 ? 2 : 0),
+        .retries_rejections = r->state == KEEPING,
+        .convert = txn_convert,
+    };
 
     ASSERT(r->lease->state == LEASE_RENEWING);
     r->sequence += SEQUENCE_STEP;
     snprintf(r->sequence_text, sizeof(r->sequence_text), "%" PRIu64,
              r->sequence);
-    r->metadata[0] = (struct rpc_metadata){"pawl-session", session};
-    r->metadata[1] =
+    r->metadata[n] = (struct rpc_metadata){"pawl-session", session};
+    r->metadata[n + 1] =
         (struct rpc_metadata){"pawl-sequence", slice_of_text(r->sequence_text)};
     pawl_txn_free(r->txn);
     r->txn = pawl_txn_new();
@@ -217,13 +229,10 @@ static void put_key(struct pawl_registration *r)
     pawl_txn_get(r->txn, r->key, nullptr);
     r->message = build_txn_request(r->txn);
     r->is_outdated = false;
-    job_call(&r->job,
-             &(struct request){ETCD_REQUEST("KV/Txn", &r->message, txn),
-                               .has_effect = true, .metadata = r->metadata,
-                               .n_metadata = session.size > 0 ? 2 : 0,
-                               .retries_rejections = r->state == KEEPING,
-                               .convert = txn_convert},
-             on_put);
+    if (n > 0) {
+        request.path = "/pawl.v1.KV/Txn"; /* as in write_run() */
+    }
+    job_call(&r->job, &request, on_put);
 }
 
 /* A lost lease is always replaced. A grant that has failed is retried only if
@@ -324,9 +333,10 @@ static enum pawl_status await_response(struct pawl *p,
     return st;
 }
 
-enum pawl_status pawl_register(struct pawl *p, struct pawl_bytes key,
-                               struct pawl_bytes value, int64_t ttl_s,
-                               struct pawl_registration **registration)
+enum pawl_status register_fenced(struct pawl *p, struct pawl_bytes key,
+                                 struct pawl_bytes value, int64_t ttl_s,
+                                 const struct pawl_fence *fence,
+                                 struct pawl_registration **registration)
 {
     static const struct job_kind kind = {sizeof(struct pawl_registration),
                                          step_registration,
@@ -341,6 +351,18 @@ enum pawl_status pawl_register(struct pawl *p, struct pawl_bytes key,
     r->key = result_bytes(r, bytes_to(key));
     buffer_append(&r->value, value.data, value.size);
     r->ttl_s = ttl_s > 0 ? ttl_s : TTL_S;
+    if (fence != nullptr) {
+        char token[24];
+
+        snprintf(token, sizeof(token), "%" PRId64, fence->token);
+        r->metadata[0] = (struct rpc_metadata){
+            "pawl-fence-key-bin",
+            slice_from(result_bytes(r, bytes_to(fence->key)))};
+        r->metadata[1] = (struct rpc_metadata){
+            "pawl-fence-token",
+            slice_from(result_bytes(r, bytes_to(pawl_text(token))))};
+        r->n_fence_items = 2;
+    }
     r->watch = watch_key(&r->job, key);
     /* The grant and the put each have the call timeout. */
     st = await_response(p, r, 2 * (int64_t)p->call_timeout_ms);
@@ -353,6 +375,13 @@ enum pawl_status pawl_register(struct pawl *p, struct pawl_bytes key,
         *registration = nullptr;
     }
     return st;
+}
+
+enum pawl_status pawl_register(struct pawl *p, struct pawl_bytes key,
+                               struct pawl_bytes value, int64_t ttl_s,
+                               struct pawl_registration **registration)
+{
+    return register_fenced(p, key, value, ttl_s, nullptr, registration);
 }
 
 enum pawl_status pawl_registration_update(struct pawl *p,

@@ -307,8 +307,7 @@ static int parse_words(struct ctl *ctl, int argc, char **argv)
     if (code != CTL_OK) {
         goto out;
     }
-    ctl->has_dashes = dashes < argc;
-    if (sub->has_optional_dashes) {
+    if (sub->has_optional_dashes && ctl->options.as_etcdctl) {
         n_command = MAX(ctl->n - sub->max, 0);
     } else if (sub->takes_command && dashes < argc) {
         n_command = MIN(argc - 1 - dashes, ctl->n);
@@ -400,7 +399,7 @@ static int run_subcommand(struct ctl *ctl, const struct ctl_subcommand *sub,
         code = ctl_find_member(ctl);
     }
     if (code == CTL_OK) {
-        code = ctl_confirm_fence(ctl);
+        code = ctl_check_other_locks(ctl);
     }
     if (code == CTL_OK) {
         code = sub->run != nullptr ? sub->run(ctl) : ctl_run_method(ctl);

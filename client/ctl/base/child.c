@@ -421,9 +421,13 @@ static void receive_signals(struct child *c, sigset_t *before)
 }
 
 /* If pawlctl exited, a loop that restarts it would start a second copy of the
- * command beside these processes. */
+ * command beside these processes. So only a signal to terminate ends the wait,
+ * and not SIGHUP, which asks for a reload. */
 static void await_survivors(struct child *c, pid_t survivor, int why)
 {
+    int signals = ctl_child_block_as_standby();
+    struct signalfd_siginfo info;
+
     if (survivor == CTL_SUPERVISOR_UNSEEN) {
         ctl_error(c->ctl, "cannot find the remaining processes of the command; "
                           "they keep running without the lock, and pawlctl "
@@ -435,7 +439,12 @@ static void await_survivors(struct child *c, pid_t survivor, int why)
                   (int)survivor, strerror(why));
     }
     fflush(c->ctl->err);
-    ctl_supervisor_await_survivors(&c->supervisor);
+    ctl_supervisor_await_survivors(&c->supervisor, signals);
+    while (read(signals, &info, sizeof(info)) == (ssize_t)sizeof(info)) {
+        c->termination_signal = (int)info.ssi_signo;
+    }
+    ctl_child_discard_sighup();
+    close(signals);
 }
 
 static int run(struct child *c, const struct ctl_command *command)

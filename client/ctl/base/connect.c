@@ -533,9 +533,13 @@ int ctl_fail(struct ctl *ctl, enum pawl_status status)
         status == PAWL_MAYBE_APPLIED) {
         ctl_explain_failure(ctl, ctl->pawl);
     }
-    if (status == PAWL_FENCED && ctl->fence_cluster_id != 0) {
-        fputs("Writes under 'pawlctl lock' or 'elect' carry that lock's "
-              "token. To write without it, add --fenced=false.\n",
+    if (ctl->needs_enclosing_locks && ctl->options.fenced != CTL_YES &&
+        ctl->fence.token != 0 &&
+        (status == PAWL_FENCED || status == PAWL_UNSUPPORTED ||
+         ctl_last_cause(ctl->pawl) == CAUSE_PERMISSION)) {
+        fputs("A write under 'pawlctl lock' or 'elect' needs that lock: it "
+              "must be held, in this cluster, and readable by this user. To "
+              "write without it, use --fenced=false.\n",
               ctl->err);
     }
     return ctl_exit_of(status);

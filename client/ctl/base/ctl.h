@@ -40,7 +40,6 @@ struct ctl {
     char **arguments;
     int n;                /* the number of positional arguments */
     char **command;       /* the words after the arguments; ends with NULL */
-    bool has_dashes;      /* the command line contains "--" */
     bool has_run_command; /* the exit code comes from that command */
     /* pawlctl has stopped that command because its lock was lost, or was about
      * to be. The exit code cannot tell: a command may itself exit with 8. */
@@ -51,10 +50,9 @@ struct ctl {
     char *input;    /* a value or a password */
     size_t input_size;
     struct pawl_txn *txn;
-    struct ctl_import *import; /* the keys that `pawlctl import` has read */
-    struct pawl_fence fence;   /* its token is 0 for an unfenced write */
-    /* The cluster of that lock, if no flag has chosen the fence; else 0. */
-    uint64_t fence_cluster_id;
+    struct ctl_import *import;  /* the keys that `pawlctl import` has read */
+    struct pawl_fence fence;    /* its token is 0 for an unfenced write */
+    bool needs_enclosing_locks; /* see fence.h */
     /* ctl_open() sets these fields. */
     char *user, *password; /* NULL: none */
     struct pawl *pawl;
@@ -99,7 +97,7 @@ struct ctl_subcommand {
      */
     const char *expected;
     bool takes_command; /* the words after "--" are not arguments */
-    /* The "--" may be omitted: the command begins after max arguments. */
+    /* As etcdctl, "--" may be omitted: the command follows max arguments. */
     bool has_optional_dashes;
     bool is_local; /* needs no connection */
     /* run() itself checks that the endpoints belong to one cluster, after it

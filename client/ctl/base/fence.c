@@ -10,38 +10,73 @@
 #include "client/ctl/base/connect.h"
 #include "proto/base/base.h"
 
-#define VARIABLE "PAWLCTL_FENCE" /* CLUSTER:TOKEN:KEY */
+#define VARIABLE "PAWLCTL_FENCE"
+
+/* Returns the name of the variable for the nth enclosing lock, from 1. */
+static const char *nth_name(struct ctl *ctl, size_t n)
+{
+    return ctl_keep(ctl, mem_printf(VARIABLE "_%zu", n));
+}
+
+/* Returns NULL if the variable is unset or empty. */
+static const char *value_of(const char *name)
+{
+    const char *text = getenv(name);
+
+    return text != nullptr && text[0] != '\0' ? text : nullptr;
+}
+
+static void add_enclosing_lock(struct ctl *ctl, const char *text)
+{
+    const char *listed;
+    size_t n = 1;
+
+    while ((listed = value_of(nth_name(ctl, n))) != nullptr &&
+           strcmp(listed, text) != 0) {
+        n++;
+    }
+    setenv(nth_name(ctl, n), text, 1);
+}
 
 void ctl_export_fence(struct ctl *ctl, const struct pawl_lock_result *lock)
 {
-    if (!ctl->options.shared && !ctl->options.leave_daemons) {
-        char *text =
-            mem_printf("%" PRIx64 ":%" PRId64 ":%s", lock->header.cluster_id,
-                       lock->token, (const char *)lock->key.data);
+    const char *text = ctl_keep(
+        ctl, mem_printf("%" PRIx64 ":%" PRId64 ":%s", lock->header.cluster_id,
+                        lock->token, (const char *)lock->key.data));
 
-        setenv(VARIABLE, ctl_keep(ctl, text), 1);
+    if (ctl->options.leave_daemons) {
+        return;
+    }
+    if (value_of(VARIABLE) != nullptr) {
+        add_enclosing_lock(ctl, value_of(VARIABLE));
+    }
+    add_enclosing_lock(ctl, text);
+    if (!ctl->options.shared) { /* a shared lock's token fences only reads */
+        setenv(VARIABLE, text, 1);
     }
 }
 
-static int inherit_fence(struct ctl *ctl)
+/* Leaves *fence alone if the variable is unset. The cluster's ID is not
+ * compared: it is the server that rejects a token of another cluster. */
+static int read_variable(struct ctl *ctl, const char *name,
+                         struct pawl_fence *fence)
 {
-    const char *text = getenv(VARIABLE), *cluster, *token;
+    const char *cluster, *token;
     int64_t id;
     char *key;
 
-    if (text == nullptr || text[0] == '\0') {
+    if (value_of(name) == nullptr) {
         return CTL_OK;
     }
-    key = ctl_keep(ctl, mem_strdup(text));
+    key = ctl_keep(ctl, mem_strdup(value_of(name)));
     cluster = strsep(&key, ":");
     token = strsep(&key, ":");
     if (key == nullptr || !ctl_parse_id(cluster, &id) ||
-        !ctl_parse_int(token, 1, INT64_MAX, &ctl->fence.token)) {
+        !ctl_parse_int(token, 1, INT64_MAX, &fence->token)) {
         return ctl_usage(ctl, nullptr,
-                         VARIABLE " was not set by 'pawlctl lock'; unset it");
+                         "%s was not set by 'pawlctl lock'; unset it", name);
     }
-    ctl->fence.key = pawl_text(key);
-    ctl->fence_cluster_id = (uint64_t)id;
+    fence->key = pawl_text(key);
     return CTL_OK;
 }
 
@@ -66,6 +101,7 @@ int ctl_prepare_fence(struct ctl *ctl)
                 "--fenced requires PAWL_LOCK_KEY and PAWL_FENCING_TOKEN, which "
                 "are set by 'pawlctl lock NAME -- COMMAND'");
         }
+        ctl->needs_enclosing_locks = true;
     }
     if ((key != nullptr) != (token != 0)) {
         return ctl_usage(
@@ -75,33 +111,47 @@ int ctl_prepare_fence(struct ctl *ctl)
     if (key != nullptr) {
         ctl->fence = (struct pawl_fence){.key = pawl_text(key), .token = token};
     } else if (ctl->options.fenced != CTL_NO && !ctl->options.as_etcdctl) {
-        return inherit_fence(ctl);
+        ctl->needs_enclosing_locks = true;
+        return read_variable(ctl, VARIABLE, &ctl->fence);
     }
     return CTL_OK;
 }
 
-int ctl_confirm_fence(struct ctl *ctl)
+/* The server decides, as it would for a write: an empty transaction with the
+ * lock's token succeeds only while that lock is held, in any mode. */
+static int check_lock(struct ctl *ctl, const char *name)
 {
-    const struct pawl_get_options o = {.count_only = true};
-    enum pawl_status st;
-    bool is_denied;
+    const struct pawl_fence sent = ctl->fence;
+    struct pawl_fence lock = {};
+    int code = read_variable(ctl, name, &lock);
+    struct pawl_txn *empty;
 
-    if (ctl->fence_cluster_id == 0) {
+    if (code != CTL_OK || lock.token == 0 ||
+        (lock.token == sent.token &&
+         strcmp(lock.key.data, sent.key.data) == 0)) {
+        return code;
+    }
+    empty = pawl_txn_new();
+    ctl->fence = lock; /* for the advice of ctl_fail() */
+    code = ctl_finish(ctl, pawl_txn_commit(ctl->pawl, empty, &lock, nullptr));
+    ctl->fence = sent;
+    pawl_txn_free(empty);
+    return code;
+}
+
+int ctl_check_other_locks(struct ctl *ctl)
+{
+    int code;
+
+    if (!ctl->needs_enclosing_locks) {
         return CTL_OK;
     }
-    /* Whether the key exists does not matter: the write of a holder that has
-     * lost its lock is the very one to fence. */
-    st = pawl_get(ctl->pawl, ctl->fence.key, &o, nullptr);
-    is_denied =
-        st == PAWL_DENIED && ctl_last_cause(ctl->pawl) == CAUSE_PERMISSION;
-    if (st != PAWL_OK && !is_denied) {
-        return ctl_fail(ctl, st);
+    code = check_lock(ctl, VARIABLE);
+    for (size_t n = 1; code == CTL_OK && value_of(nth_name(ctl, n)) != nullptr;
+         n++) {
+        code = check_lock(ctl, nth_name(ctl, n));
     }
-    if (is_denied || ctl_cluster(ctl->pawl) != ctl->fence_cluster_id) {
-        ctl->fence = (struct pawl_fence){};
-        ctl->fence_cluster_id = 0;
-    }
-    return CTL_OK;
+    return code;
 }
 
 const struct pawl_fence *ctl_fence(const struct ctl *ctl)

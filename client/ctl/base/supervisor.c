@@ -793,12 +793,14 @@ pid_t ctl_supervisor_stop(struct ctl_supervisor *s, bool is_done,
     return survivor;
 }
 
-void ctl_supervisor_await_survivors(struct ctl_supervisor *s)
+void ctl_supervisor_await_survivors(struct ctl_supervisor *s, int cancel_fd)
 {
+    struct pollfd cancel = {.fd = cancel_fd, .events = POLLIN};
     int why;
 
-    while (kill_inherited(s, &why) != 0) {
-        (void)poll(nullptr, 0, CTL_RECHECK_MS);
+    while (kill_inherited(s, &why) != 0 &&
+           poll(&cancel, 1, CTL_RECHECK_MS) <= 0) {
+        /* Look for the processes again. */
     }
     free(s->earlier);
 }

@@ -85,8 +85,8 @@ void ctl_supervisor_kill(const struct ctl_supervisor *s);
 pid_t ctl_supervisor_stop(struct ctl_supervisor *s, bool is_done,
                           struct pawl_keepalive *lock, int *why);
 /* Must follow a ctl_supervisor_stop() that did not return 0. It waits until all
- * processes of the command have exited. */
-void ctl_supervisor_await_survivors(struct ctl_supervisor *s);
+ * processes of the command have exited, or cancel_fd is readable. */
+void ctl_supervisor_await_survivors(struct ctl_supervisor *s, int cancel_fd);
 
 /*
  * The kernel drops signals for pid 1 that have no handler, and gives it all

@@ -5,8 +5,10 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "client/c/register.h"
 #include "client/ctl/base/child.h"
 #include "client/ctl/base/connect.h"
+#include "client/ctl/base/fence.h"
 #include "client/ctl/subcommands/subcommands.h"
 #include "proto/base/base.h"
 
@@ -143,7 +145,7 @@ static void print_change(void *context, bool is_registered)
 static int prepare_register(struct ctl *ctl)
 {
     return ctl->command[0] != nullptr
-               ? CTL_OK
+               ? ctl_prepare_fence(ctl)
                : ctl_usage(ctl, ctl->subcommand, "expected a command after --");
 }
 
@@ -156,9 +158,9 @@ static int run_register(struct ctl *ctl)
     /* Block signals, so that they terminate pawlctl only after the key is
      * removed. */
     close(ctl_child_block());
-    st = pawl_register(ctl->pawl, pawl_text(ctl->arguments[0]),
-                       pawl_text(ctl->arguments[1]), ctl->options.ttl_s,
-                       &s.registration);
+    st = register_fenced(ctl->pawl, pawl_text(ctl->arguments[0]),
+                         pawl_text(ctl->arguments[1]), ctl->options.ttl_s,
+                         ctl_fence(ctl), &s.registration);
     if (st != PAWL_OK) {
         ctl_child_unblock();
         return ctl_fail(ctl, st);
@@ -206,6 +208,6 @@ const struct ctl_subcommand ctl_lease_subcommands[] = {
      "is reachable and no other client holds the key.\n",
      .min = 2, .max = 2, .expected = "a key, a value, and a command after --",
      .takes_command = true, .prepare = prepare_register,
-     .flags = {CTL_FLAG(ttl_s)}, .run = run_register},
+     .flags = {CTL_FLAG(ttl_s), CTL_FENCE_FLAGS}, .run = run_register},
     {},
 };

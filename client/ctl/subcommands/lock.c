@@ -410,37 +410,6 @@ static int prepare_lock(struct ctl *ctl)
     return CTL_OK;
 }
 
-/*
- * Other subcommands have the form NOUN VERB. But "lock break deploy" would take
- * the lock "break", and run the program "deploy" beside its real holder.
- */
-static int reject_verb_as_name(struct ctl *ctl)
-{
-    static const struct {
-        const char *verb, *meant;
-    } verbs[] = {
-        {"acquire", "lock NAME"},        {"break", "lock-break NAME"},
-        {"check", "lock-check NAME"},    {"delete", "lock-break NAME"},
-        {"get", "lock-check NAME"},      {"list", "locks"},
-        {"release", "unlock KEY TOKEN"}, {"remove", "lock-break NAME"},
-        {"revoke", "lock-break NAME"},   {"status", "lock-check NAME"},
-    };
-
-    if (ctl->has_dashes || ctl->options.as_etcdctl) {
-        return prepare_lock(ctl);
-    }
-    for (size_t i = 0; i < ARRAY_LENGTH(verbs); i++) {
-        if (strcmp(ctl->arguments[0], verbs[i].verb) == 0) {
-            return ctl_usage(
-                ctl, ctl->subcommand,
-                "did you mean 'pawlctl %s'? For a lock named '%s', put -- "
-                "before COMMAND, or before NAME if there is no COMMAND",
-                verbs[i].meant, verbs[i].verb);
-        }
-    }
-    return prepare_lock(ctl);
-}
-
 static int run_lock(struct ctl *ctl)
 {
     /* Under etcdctl, the command cannot consume the input of a shell loop. */
@@ -648,11 +617,12 @@ const struct ctl_subcommand ctl_lock_subcommands[] = {
      "are passed in the environment as PAWL_LOCK_KEY and\n"
      "PAWL_FENCING_TOKEN. A pawlctl started by COMMAND inherits the endpoint\n"
      "and TLS flags, but not --user and --password.\n\n"
-     "The put, del, txn, import and revert of that pawlctl are fenced: the\n"
-     "server rejects them once the lock has been released or lost. This\n"
-     "applies to writes to the lock's cluster by a user who may read the\n"
-     "lock, but not with --shared or --leave-daemons. --fenced always sends\n"
-     "the token, and --fenced=false never does.\n\n"
+     "The put, del, txn, import, revert and register of that pawlctl are\n"
+     "fenced: they fail once any enclosing lock has been released or lost,\n"
+     "unless that lock has --leave-daemons. A write to another cluster, or\n"
+     "by a user who may not read the lock, needs --fenced=false. With\n"
+     "--fenced, a write also fails if sudo or ssh has dropped the "
+     "variables.\n\n"
      "The lock is released when COMMAND and all its descendants, including\n"
      "daemons, have exited. SIGINT, SIGTERM and SIGQUIT are forwarded to\n"
      "all of them; SIGHUP, SIGUSR1, SIGUSR2 and SIGWINCH only to\n"
@@ -687,9 +657,10 @@ const struct ctl_subcommand ctl_lock_subcommands[] = {
      "frees it immediately.\n\n"
      "With --try, or when --timeout expires, pawlctl exits with 75 if\n"
      "another client holds the lock.\n",
-     .min = 1, .max = 1, .expected = "a lock name", .takes_command = true,
-     .has_optional_dashes = true, /* as in etcdctl */
-     .prepare = reject_verb_as_name,
+     .min = 1, .max = 1,
+     .expected = "a lock name, and an optional command after --",
+     .takes_command = true, .has_optional_dashes = true,
+     .prepare = prepare_lock,
      .flags = {CTL_FLAG(ttl_s), CTL_FLAG(wait_ms), CTL_FLAG(try_only),
                CTL_FLAG(quiet), CTL_FLAG(owner), CTL_FLAG(shared),
                CTL_FLAG(permits), CTL_FLAG(delay_s), CTL_FLAG(period_s),

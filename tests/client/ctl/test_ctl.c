@@ -414,8 +414,9 @@ TEST(lock_with_another_holder_is_not_acquired)
     ck_assert_str_eq(err, "");
     /* A short wait still leaves time for the request, and for a retry. */
     fake_respond_with(&fake, FAKE_ACQUIRE, FAKE_DROP, GRPC_OK, nullptr);
-    ck_assert_int_eq(RUN(W("lock"), W("n"), W("--timeout=1ms"), W("false")),
-                     CTL_NOT_ACQUIRED);
+    ck_assert_int_eq(
+        RUN(W("lock"), W("n"), W("--timeout=1ms"), W("--"), W("false")),
+        CTL_NOT_ACQUIRED);
 }
 
 TEST(campaign_waits_while_the_cluster_is_full_or_frozen, .runs = 2)

@@ -256,24 +256,24 @@ static const struct {
     {"pawlctl lock", "expected a lock name"},
     {"pawlctl lock n --try --timeout=1s",
      "--try cannot be used with --timeout"},
-    {"pawlctl lock break deploy", "did you mean 'pawlctl lock-break NAME'?"},
-    {"pawlctl lock check deploy", "did you mean 'pawlctl lock-check NAME'?"},
-    {"pawlctl lock revoke deploy", "did you mean 'pawlctl lock-break NAME'?"},
-    {"pawlctl lock list", "did you mean 'pawlctl locks'?"},
+    {"pawlctl lock break deploy", "an optional command after --"},
+    {"pawlctl lock unlock deploy", "an optional command after --"},
+    {"pawlctl lock unlock deploy -- x", "an optional command after --"},
+    {"pawlctl lock -- deploy now", "expected a lock name"},
     {"pawlctl lock break --try --timeout=1s -- x", "--try cannot be used"},
     {"pawlctl lock job sh -c date", "put -- before COMMAND"},
-    {"pawlctl lock job wget -q --timeout 5", "after 'wget' are ambiguous"},
-    {"pawlctl lock job grep -q a b", "after 'grep' are ambiguous"},
-    {"pawlctl lock job df -h", "after 'df' are ambiguous"},
-    {"pawlctl lock job git log -- file", "after 'git' are ambiguous"},
+    {"etcdctl lock job wget -q --timeout 5", "after 'wget' are ambiguous"},
+    {"etcdctl lock job grep -q a b", "after 'grep' are ambiguous"},
+    {"etcdctl lock job df -h", "after 'df' are ambiguous"},
+    {"etcdctl lock job git log -- file", "after 'git' are ambiguous"},
     {"pawlctl elect job a --password -- wget -q", "are ambiguous"},
     {"pawlctl watch k sh -c date", "put -- before COMMAND"},
     {"pawlctl lock job --ttl", "requires a value\nusage: "},
     {"pawlctl lock n --once-per 1h", "--once-per requires a COMMAND"},
-    {"pawlctl lock n --once-per 29d true", "monthly cron job, use 1d"},
-    {"pawlctl lock n --once-per 1h --shared true",
+    {"pawlctl lock n --once-per 29d -- true", "monthly cron job, use 1d"},
+    {"pawlctl lock n --once-per 1h --shared -- true",
      "--once-per cannot be used with"},
-    {"pawlctl lock n --once-per 1h --permits 2 true",
+    {"pawlctl lock n --once-per 1h --permits 2 -- true",
      "--once-per cannot be used with"},
     {"pawlctl lock n --ttl=0", "is not a positive duration"},
     {"pawlctl lock n --", "lock: expected a command after --"},
@@ -305,7 +305,8 @@ TEST(usage_error_is_printed_and_has_exit_code_2, .runs = ARRAY_LENGTH(mistakes))
     ctl.err = open_memstream(&said, &size);
     code = ctl_main(&ctl, argc, argv);
     fclose(ctl.err);
-    ck_assert_msg(code == CTL_USAGE, "'%s' gives %d", mistakes[_i].line, code);
+    ck_assert_msg(code == (ctl.options.as_etcdctl ? 128 : CTL_USAGE),
+                  "'%s' gives %d", mistakes[_i].line, code);
     ck_assert_msg(strstr(said, mistakes[_i].says) != nullptr, "'%s' says: %s",
                   mistakes[_i].line, said);
     ck_assert_msg(strncmp(said, "pawlctl: ", 9) == 0, "%s", said);

@@ -27,7 +27,7 @@ for url in "unix://$dir/absolute" "unix:$dir/absolute" unix:absolute unix://./b;
 done
 check "etcdctl reads" until_true prints_line '^v$' etcdctl --endpoints unix://a:2379 get k
 check "curl reads" until_true prints_line '"dg=="' through absolute /v3/kv/range -d '{"key":"aw=="}'
-check "a lock is held through a socket" until_true quietly at unix://b pawlctl lock name true
+check "a lock is held through a socket" until_true quietly at unix://b pawlctl lock name -- true
 check "unixs:// uses TLS" until_true quietly at unixs://localhost:0 pawlctl --cacert ca.crt get k
 check "the certificate must have the name of the file" \
     prints_line "is not valid for this host name" pawlctl --endpoints unixs://other --cacert ca.crt \

@@ -139,6 +139,13 @@ rm stay
 until_true has_exited
 check_equal "and then exits with 8" 8 "$(<status)"
 
+start kill:error=EPERM lock -q --ttl 3600 -- sh ../job
+break_lock
+until_true said "*Error: cannot kill process *"
+kill "$(<pid)"
+until_true has_exited
+check_equal "SIGTERM ends that wait, with the same exit code" 8 "$(<status)"
+
 start kill:error=EPERM lock --ttl 3600 --leave-daemons -- sh ../job 3
 until_true said '*waiting for the processes*'
 check "the lock stays held for such a process of a failed command" is_held

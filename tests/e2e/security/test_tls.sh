@@ -28,7 +28,7 @@ bare_ctl() { env -u ETCDCTL_CACERT -u ETCDCTL_CERT -u ETCDCTL_KEY pawlctl "$@"; 
 check "the member starts" until_true prints '"health":"true"' http /health
 check "etcdctl writes" prints OK etcd_ctl put k v1
 check "pawlctl reads" prints v1 ctl get k
-check "pawlctl locks" prints locked ctl lock l echo locked
+check "pawlctl locks" prints locked ctl lock l -- echo locked
 check "pawlctl queries the status of the endpoint" prints "$url" ctl endpoint status
 check "pawlctl top, with metrics" prints "locks: 0 held" ctl top --once
 check "curl gets metrics" prints etcd_server_has_leader http /metrics
