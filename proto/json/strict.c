@@ -3,8 +3,12 @@
  */
 #include "proto/json/strict.h"
 
+#include <openssl/asn1.h>
 #include <stdlib.h>
 #include <string.h>
+
+#include "proto/base/bytes.h"
+#include "proto/base/text.h"
 
 static bool is_ascii(struct slice text)
 {
@@ -51,6 +55,57 @@ static struct json_object *parse_any_text(struct json_tokener *tokener,
     }
     json_tokener_reset(tokener);
     return parse(tokener, text, flags);
+}
+
+/* Returns the value of the escape \uXXXX at the offset, or 0 if there is none.
+ */
+static uint64_t unit_at(struct slice text, size_t at)
+{
+    uint64_t unit;
+
+    return text.size - at >= 6 && memcmp(text.data + at, "\\u", 2) == 0 &&
+                   text_to_number((struct slice){text.data + at + 2, 4}, 16,
+                                  &unit)
+               ? unit
+               : 0;
+}
+
+/*
+ * json-c stores U+FFFD for some valid pairs of escaped surrogates, and for half
+ * of a pair. If the text, which must be valid, has a pair, *copy gets the text
+ * with each pair in UTF-8. Returns false if *at is half of a pair.
+ */
+static bool decode_surrogates(struct slice text, struct buffer *copy,
+                              size_t *at)
+{
+    const uint8_t *escape;
+    size_t copied = 0;
+
+    while ((escape = memchr(text.data + *at, '\\', text.size - *at)) !=
+           nullptr) {
+        uint64_t high, low;
+        uint8_t utf8[4];
+
+        *at = (size_t)(escape - text.data);
+        high = unit_at(text, *at);
+        if (high >> 11 != 0xd800 >> 11) {
+            *at += 2;
+            continue;
+        }
+        low = unit_at(text, *at + 6);
+        if (high >= 0xdc00 || low >> 10 != 0xdc00 >> 10) {
+            return false;
+        }
+        (void)UTF8_putc(utf8, sizeof(utf8),
+                        0x10000 + ((high & 0x3ff) << 10) + (low & 0x3ff));
+        buffer_append(copy, text.data + copied, *at - copied);
+        buffer_append(copy, utf8, sizeof(utf8));
+        copied = *at += 12;
+    }
+    if (copied > 0) {
+        buffer_append(copy, text.data + copied, text.size - copied);
+    }
+    return true;
 }
 
 /* Move *at past the next '{', ':' or '}' outside of strings, and return that
@@ -108,6 +163,7 @@ struct json_object *json_parse_strictly(struct slice text, int depth_max,
 {
     struct json_tokener *tokener = json_tokener_new_ex(depth_max);
     struct json_object *value;
+    struct buffer decoded = {};
     enum json_tokener_error error;
 
     ASSERT(tokener != nullptr); /* fails only without memory */
@@ -118,11 +174,28 @@ struct json_object *json_parse_strictly(struct slice text, int depth_max,
     if (error != json_tokener_success) {
         failure->what = json_tokener_error_desc(error);
         failure->at = json_tokener_get_parse_end(tokener);
-    } else if (!has_all_fields(value, text, &failure->at)) {
+        goto out;
+    }
+    text.size = MIN(text.size, json_tokener_get_parse_end(tokener));
+    if (!decode_surrogates(text, &decoded, &failure->at)) {
+        failure->what = "an escape is half of a surrogate pair";
+        goto out;
+    }
+    if (decoded.size > 0) {
+        json_object_put(value);
+        json_tokener_reset(tokener);
+        value = parse(tokener, slice_of_buffer(&decoded), flags);
+    }
+    failure->at = 0;
+    if (!has_all_fields(value, text, &failure->at)) {
         failure->what = "an object has a duplicate field";
+    }
+out:
+    if (failure->what != nullptr) {
         json_object_put(value);
         value = nullptr;
     }
+    buffer_release(&decoded);
     json_tokener_free(tokener);
     return value;
 }

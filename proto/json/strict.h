@@ -17,8 +17,8 @@ struct json_failure {
 
 /*
  * Like json_tokener_parse_ex() with JSON_TOKENER_STRICT and these other flags,
- * but a duplicate field is an error too. The caller owns the result, which is
- * NULL after a failure and for the text "null".
+ * but a duplicate field and half of a surrogate pair are errors too. The caller
+ * owns the result, which is NULL after a failure and for the text "null".
  */
 struct json_object *json_parse_strictly(struct slice text, int depth_max,
                                         int flags,

@@ -7,7 +7,6 @@
 #include <ctype.h>
 #include <errno.h>
 #include <json-c/json.h>
-#include <openssl/asn1.h>
 #include <sys/stat.h>
 
 #include "client/ctl/base/connect.h"
@@ -202,52 +201,6 @@ static int read_items(struct ctl *ctl, struct json_object *root)
     return CTL_OK;
 }
 
-/* Returns the value of the escape \uXXXX at text, or 0 if there is none. */
-static unsigned long unit_at(const char *text, const char *end)
-{
-    char digits[5] = "";
-
-    if (end - text >= 6 && text[0] == '\\' && text[1] == 'u') {
-        memcpy(digits, text + 2, 4);
-    }
-    return strspn(digits, "0123456789abcdefABCDEF") == 4
-               ? strtoul(digits, nullptr, 16)
-               : 0;
-}
-
-/* Replaces each escaped surrogate pair in ctl->input by its UTF-8. json-c would
- * store U+FFFD for some valid pairs, and for half of a pair. */
-static int decode_surrogates(struct ctl *ctl)
-{
-    const char *from = ctl->input, *end = from + ctl->input_size;
-    char *to = ctl->input;
-
-    for (size_t line = 1; from < end;) {
-        unsigned long high = *from == '\\' ? unit_at(from, end) : 0;
-
-        if ((high & 0xf800) != 0xd800) {
-            line += *from == '\n';
-            if (*from == '\\' && from + 1 < end) {
-                *to++ = *from++;
-            }
-            *to++ = *from++;
-        } else if (high < 0xdc00 && unit_at(from + 6, end) >> 10 == 0x37) {
-            to += UTF8_putc((unsigned char *)to, 4,
-                            0x10000 + ((high & 0x3ff) << 10) +
-                                (unit_at(from + 6, end) & 0x3ff));
-            from += 12;
-        } else {
-            return ctl_error(ctl,
-                             "nothing was changed: line %zu: %.6s is half of "
-                             "a surrogate pair; use value_base64 for binary "
-                             "data",
-                             line, from);
-        }
-    }
-    ctl->input_size = (size_t)(to - ctl->input);
-    return CTL_OK;
-}
-
 /* Parses ctl->input. Programs on Windows often write a byte order mark, or
  * UTF-16, which has zero bytes. json-c would ignore everything after a zero
  * byte. */
@@ -265,9 +218,6 @@ static int read_export(struct ctl *ctl)
     }
     if (ctl->input_size >= 3 && memcmp(ctl->input, "\xef\xbb\xbf", 3) == 0) {
         memset(ctl->input, ' ', 3); /* the byte order mark of UTF-8 */
-    }
-    if (decode_surrogates(ctl) != CTL_OK) {
-        return CTL_FAILED;
     }
     root = json_parse_strictly(
         (struct slice){(const uint8_t *)ctl->input, ctl->input_size},
@@ -416,8 +366,8 @@ const struct ctl_subcommand ctl_import_subcommands[] = {
      "Symbolic links must not point outside DIR, and the path DIR itself\n"
      "must not contain any.\n\n"
      "Only keys that differ are written, in one transaction, or in several\n"
-     "if the server's limits require it. Keys that are attached to a lease\n"
-     "are not changed.\n",
+     "if the server's limits require it. They become permanent. --delete\n"
+     "keeps keys with a lease. The records of --once-per are not changed.\n",
      .max = 2, .expected = "a file or a directory, and a prefix",
      .prepare = prepare_import,
      .flags = {CTL_FLAG(delete_others), CTL_FLAG(all_keys),

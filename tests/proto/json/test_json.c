@@ -64,6 +64,10 @@ static const struct {
     {MEMBER, "{\"peerURLs\":[\"http://a\",\"\\\"\\\\\\u00e4/\\n\"]}",
      "{\"peerURLs\":[\"http://a\",\"\\\"\\\\\xc3\xa4/\\n\"]}"},
     {MEMBER, "{\"peerURLs\":[\"\xc3\xa4\xe2\x82\xac\"]}", nullptr},
+    /* json-c alone turns the first pair into U+FFFD */
+    {MEMBER, "{\"peerURLs\":[\"a\\ud876\\udc00\\\\ud800\\uD83D\\uDE00b\"]}",
+     "{\"peerURLs\":[\"a\xf0\xad\xa0\x80\\\\ud800\xf0\x9f\x98\x80"
+     "b\"]}"},
     /* numbers */
     {RANGE, "{\"limit\":9223372036854775807}",
      "{\"limit\":\"9223372036854775807\"}"},
@@ -174,6 +178,9 @@ static const struct {
     {RANGE, "{\"limit\":-9223372036854775809}", "proto: "},
     {&etcdserverpb__member__descriptor, "{\"ID\":18446744073709551616}",
      "proto: "},
+    {RANGE, "{\"a\":\"\\ud800\"}", "surrogate"},
+    {RANGE, "{\"a\":\"\\udc00\\udc00\"}", "surrogate"},
+    {RANGE, "{\"a\":\"\\ud83d\\ude00\",\"a\":1}", "duplicate field"},
     {RANGE, "{\"limit\":1,\"limit\":2}", "duplicate field"},
     {RANGE, "{\"limit\":1,\"\\u006cimit\":2}", "duplicate field"},
     {RANGE, "{\"rangeEnd\":\"\",\"range_end\":\"\"}", "duplicate field"},
