@@ -375,9 +375,9 @@ PAWL_API enum pawl_status pawl_get(struct pawl *p, struct pawl_bytes key,
  * header, count and more. on_piece() must not use p. If it returns false, the
  * read ends with PAWL_OK.
  *
- * There is no timeout; a lost connection is detected. Each endpoint is tried
- * once. After the first piece no other endpoint is tried, so a later failure
- * leaves the range incomplete.
+ * There is no timeout; a lost connection is detected. Each endpoint is tried,
+ * and then again for call_timeout_ms. After the first piece no other endpoint
+ * is tried, so a later failure leaves the range incomplete.
  *
  * PAWL_UNSUPPORTED  another sort order, revision bounds, or etcd before 3.7
  */

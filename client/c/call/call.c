@@ -347,15 +347,20 @@ static void record(struct call *c, enum step step, const struct attempt *a,
 }
 
 /* attempts_max counts only the attempts of the request. Such a call may have no
- * deadline, so the call timeout limits its other steps. */
+ * deadline, so the call timeout limits its other steps. If it may use any
+ * endpoint, it also waits that long for a member that is restarting. */
 static bool has_attempts_left(const struct call *c, enum step step)
 {
-    if (c->request->attempts_max == 0) {
+    const struct request *r = c->request;
+    bool has_time = clock_ms() - c->start_ms < c->p->call_timeout_ms;
+    bool waits = r->endpoint == nullptr && c->deadline_ms == NO_DEADLINE;
+
+    if (r->attempts_max == 0) {
         return true;
     }
     return step == STEP_REQUEST
-               ? c->n_requests < c->request->attempts_max
-               : clock_ms() - c->start_ms < c->p->call_timeout_ms;
+               ? c->n_requests < r->attempts_max || (waits && has_time)
+               : has_time;
 }
 
 /*

@@ -88,6 +88,12 @@ static enum pawl_status call(struct pawl *p, const size_t *endpoint,
             r.may_block = idempotent[i].may_block;
         }
     }
+    /* These are work to be done, so they wait for a member that is restarting.
+     * The other calls at one endpoint report its state. */
+    if (strcmp(method, "Maintenance/Defragment") == 0 ||
+        strcmp(method, "Maintenance/HashKV") == 0) {
+        r.attempts_max = 0;
+    }
     st = call_run_into(p, &r, response);
     free(empty);
     free(path);
