@@ -1,14 +1,17 @@
 #!/bin/sh
 # render-nginx.sh PREFIX FILE - write the nginx configuration, and reload nginx.
 #
-# Each value below PREFIX is the HOST:PORT of a server. Other values are left out, so that
-# nobody can add directives with a key. FILE is an absolute path. See docs/develop/recipes.md.
+# Each value below PREFIX is the HOST:PORT of a server. Other values are reported and left
+# out, so that nobody can add directives with a key. FILE is an absolute path.
+# See docs/develop/recipes.md.
 set -eu
 prefix=$1 file=$2
 
 # This is not a part of the pipe below, which would hide a failure of pawlctl.
 values=$(pawlctl get "$prefix" --prefix --print-value-only)
-servers=$(printf '%s\n' "$values" | sed -nE 's/^[][A-Za-z0-9.:-]+:[0-9]+$/        server &;/p')
+servers=$(printf '%s\n' "$values" | tr -d '\r' | LC_ALL=C awk '
+    NF == 1 && $1 ~ /^[][A-Za-z0-9._:-]+:[0-9]+$/ { print "        server " $1 ";"; next }
+    NF > 0 { gsub(/[^ -~]/, "?"); print "render-nginx.sh: left out, because it is not HOST:PORT: " $0 >"/dev/stderr" }')
 
 cat >"$file.new" <<END
 events {}

@@ -40,8 +40,12 @@ loop=$!
 disown
 check "nginx gets the server that exists" until_true serves one
 quietly ctl put web/bad '127.0.0.1:1; } server { listen 1'
-quietly ctl put web/two "127.0.0.1:$two"
+quietly ctl put web/two " 127.0.0.1:$two "$'\r\n'
 check "a new key adds a server, and a bad value is left out" until_true serves 'one two'
+check "which is reported" until_true logged loop 'left out.*listen 1'
+quietly ctl put other/compose app_web_1.invalid:80
+check "a name may have underscores" fails_with 'not found in upstream "app_web_1' \
+    ./render-nginx.sh other/ "$dir/rejected.conf"
 quietly ctl del web/one
 check "a delete removes a server" until_true serves two
 quietly ctl del web/ --prefix
