@@ -332,10 +332,11 @@ static int check_time(struct ctl *ctl, const struct ctl_history_point *point)
     char text[CTL_TIME_BYTES], now[CTL_TIME_BYTES];
 
     if (point->is_ambiguous) {
-        return ctl_usage(ctl, ctl->subcommand,
-                         "this local time occurs twice; add its offset from "
-                         "UTC, as in %s",
-                         ctl_time_text(text, point->time_s, true));
+        return ctl_usage(
+            ctl, ctl->subcommand,
+            "this local time occurs twice or never; add its offset from "
+            "UTC, as in %s",
+            ctl_time_text(text, point->time_s, true));
     }
     if (point->time_s > time(nullptr) + CLOCK_SKEW_MAX_S) {
         return ctl_usage(ctl, ctl->subcommand,

@@ -233,6 +233,11 @@ static void describe_difference(struct ctl_printer *p, const void *result)
 
     if (!ctl_is_human_readable(p->options)) {
         ctl_record(p, fields, nullptr);
+    } else if (before != nullptr && after != nullptr && old.size == new.size &&
+               memcmp(old.data, new.data, old.size) == 0) {
+        fputs("~ ", p->out);
+        ctl_print_escaped(p->out, before->key);
+        fputs(" has a lease, and is to be permanent\n", p->out);
     } else if (ctl_has_lines(old, new)) {
         print_name(p->out, "--- ", before);
         print_name(p->out, "+++ ", after);
@@ -264,13 +269,15 @@ void ctl_sync_record(struct ctl_printer *p, const struct ctl_sync_result *r,
         {"put", nullptr, CTL_NUMBER(r->put), .json = CTL_ALWAYS},
         {"deleted", nullptr, CTL_NUMBER(r->deleted), .json = CTL_ALWAYS},
         {"leased", nullptr, CTL_NUMBER(r->leased)},
+        {"records", nullptr, CTL_NUMBER(r->records)},
         {"transactions", nullptr, CTL_NUMBER(r->transactions)},
         {},
     };
     char *line = mem_printf(
-        "%s%s%s\n", text,
+        "%s%s%s%s\n", text,
         r->transactions > 1 ? ", in {transactions} transactions" : "",
-        r->leased > 0 ? ", {leased} skipped (attached to a lease)" : "");
+        r->leased > 0 ? ", {leased} skipped (attached to a lease)" : "",
+        r->records > 0 ? ", {records} skipped (records of --once-per)" : "");
 
     ctl_record(p, fields, line);
     free(line);

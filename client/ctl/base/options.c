@@ -78,16 +78,17 @@ bool ctl_parse_seconds(const char *text, int64_t *seconds)
     return true;
 }
 
-/* Returns true if the clocks are set back, and show the time of tm twice. */
-static bool occurs_twice(struct tm tm)
+/* Returns true if the clocks are changed, and show the time of tm twice or
+ * never. */
+static bool is_at_clock_change(struct tm tm)
 {
     struct tm winter = tm, summer = tm;
 
     winter.tm_isdst = 0;
     summer.tm_isdst = 1;
     /* mktime() moves a time that does not exist with that tm_isdst. */
-    return mktime(&winter) != mktime(&summer) && winter.tm_isdst == 0 &&
-           summer.tm_isdst > 0;
+    return mktime(&winter) != mktime(&summer) &&
+           (winter.tm_isdst > 0) != (summer.tm_isdst > 0);
 }
 
 /* Parses a date, which is in local time unless it has a zone. Returns -1 if
@@ -116,7 +117,7 @@ static time_t parse_date(const char *text, struct ctl_history_point *point)
     }
     if (*rest == '\0') {
         point->is_local = true;
-        point->is_ambiguous = occurs_twice(tm);
+        point->is_ambiguous = is_at_clock_change(tm);
         return mktime(&tm);
     }
     /* In 2026-01-31-14:05, the end is a time of day rather than a zone. */

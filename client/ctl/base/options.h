@@ -31,7 +31,7 @@ struct ctl_history_point {
     int64_t revision;
     int64_t time_s;    /* seconds since 1970 */
     bool is_local;     /* time_s depends on the local time zone */
-    bool is_ambiguous; /* that local time occurs twice */
+    bool is_ambiguous; /* that local time occurs twice, or never */
 };
 
 /* The values of all flags. Strings are borrowed from argv or the

@@ -12,6 +12,7 @@
 #include "client/ctl/base/period.h"
 
 #include <stdlib.h>
+#include <string.h>
 #include <time.h>
 
 #include "client/ctl/base/child.h"
@@ -20,6 +21,19 @@
 
 /* The format of the key's value, such as 2031-05-06T02:00:00+0300. */
 #define START_FORMAT "%Y-%m-%dT%H:%M:%S%z"
+#define KEY_SUFFIX "/succeeded"
+
+bool ctl_period_is_record(const struct pawl_kv *kv)
+{
+    const size_t n = strlen(KEY_SUFFIX);
+    const char *key = kv->key.data, *value = kv->value.data;
+
+    return kv->key.size > n &&
+           memcmp(key + kv->key.size - n, KEY_SUFFIX, n) == 0 &&
+           kv->value.size == strlen("2031-05-06T02:00:00+0300") &&
+           strptime(value, START_FORMAT, &(struct tm){}) ==
+               value + kv->value.size;
+}
 
 /* ctl owns the returned text. */
 static const char *start_text(struct ctl *ctl, const struct tm *start)
@@ -120,7 +134,7 @@ int ctl_period_run_once(struct ctl *ctl, const struct pawl_hold *hold,
                         const char *name, int64_t start_s, char **words)
 {
     const int64_t period_s = ctl->options.period_s;
-    const char *key = ctl_keep(ctl, mem_printf("%s/succeeded", name));
+    const char *key = ctl_keep(ctl, mem_printf("%s" KEY_SUFFIX, name));
     const char *text = nullptr;
     struct tm start, last = {};
     int64_t period, periods_ahead;

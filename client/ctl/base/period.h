@@ -11,6 +11,10 @@
  * starts of a monthly job. */
 #define CTL_PERIOD_MAX_S (INT64_C(28) * 24 * 3600)
 
+/* Returns true if kv, which is from a server, has the name and the exact format
+ * of the record of a successful run. */
+bool ctl_period_is_record(const struct pawl_kv *kv);
+
 /* Returns true if periods of this length depend on the local time zone. */
 bool ctl_period_is_local(int64_t period_s);
 

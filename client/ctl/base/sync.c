@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "client/c/internal.h"
+#include "client/ctl/base/period.h"
 #include "proto/base/array.h"
 #include "proto/base/bytes.h"
 
@@ -94,9 +95,16 @@ static enum pawl_status peek(struct pawl *p, struct pages *s,
 
 /* ---- differences --------------------------------------------------------- */
 
+/* kv may be NULL. */
+static bool has_lease(const struct pawl_kv *kv)
+{
+    return kv != nullptr && kv->lease != 0;
+}
+
+/* With sees_expiry, a key also differs if it has a lease only in from. */
 static enum pawl_status compare(struct pawl *p, struct pages *from,
-                                struct pages *to, ctl_on_difference *report,
-                                void *context)
+                                struct pages *to, bool sees_expiry,
+                                ctl_on_difference *report, void *context)
 {
     const struct pawl_kv *a, *b;
     enum pawl_status st;
@@ -112,7 +120,8 @@ static enum pawl_status compare(struct pawl *p, struct pages *from,
         from->at += order <= 0;
         to->at += order >= 0;
         if (order == 0 &&
-            slice_equal(slice_from(a->value), slice_from(b->value))) {
+            slice_equal(slice_from(a->value), slice_from(b->value)) &&
+            !(sees_expiry && has_lease(a) && !has_lease(b))) {
             continue;
         }
         if (!report(context, order <= 0 ? a : nullptr,
@@ -135,7 +144,7 @@ enum pawl_status ctl_diff(struct pawl *p, struct pawl_bytes prefix,
     (void)range_init(&range, prefix, pawl_text(""), true, false);
     pages_init(&before, &range, from);
     pages_init(&after, &range, to);
-    st = compare(p, &before, &after, on_difference, context);
+    st = compare(p, &before, &after, false, on_difference, context);
     pages_release(&before);
     pages_release(&after);
     free(range.own);
@@ -149,6 +158,7 @@ struct step {
     struct pawl_bytes key, value; /* in the arena of the plan */
     int64_t mod_revision;         /* as it was read; 0: the key was missing */
     int64_t lease;                /* for the put of a missing key */
+    bool keeps_lease;             /* for the put of an existing key */
     bool is_delete;
 };
 
@@ -156,19 +166,13 @@ struct plan {
     struct ctl_sync_options options;
     struct range range; /* the keys that are read */
     bool is_revert;
-    bool skips_leased; /* keys with a lease are not changed */
+    bool is_one_key; /* the user has named the key */
     struct arena arena;
     struct step *steps;
     size_t n_steps, capacity;
     size_t n_done; /* the number of steps that have been written */
     struct ctl_sync_result result;
 };
-
-/* kv may be NULL. */
-static bool has_lease(const struct pawl_kv *kv)
-{
-    return kv != nullptr && kv->lease != 0;
-}
 
 /* Returns true if kv is a lock key (holder or waiter), that is, NAME/<its lease
  * in hex>. kv may be NULL. */
@@ -210,17 +214,23 @@ static bool add_step(void *context, const struct pawl_kv *now,
         return true;
     }
     /*
-     * Skip a key with a lease. Changing it could delete the registration of a
-     * running service, which would not notice that.
+     * Skip a key with a lease, unless it is to be permanent. Changing it could
+     * delete the registration of a running service.
      */
-    if (plan->skips_leased && (has_lease(now) || has_lease(wanted))) {
+    if (!plan->is_one_key && has_lease(wanted != nullptr ? wanted : now)) {
         plan->result.leased++;
+        return true;
+    }
+    /* With an older record, or none, a job would run again in this period. */
+    if (!plan->is_one_key && now != nullptr && ctl_period_is_record(now)) {
+        plan->result.records += wanted != nullptr;
         return true;
     }
     if (wanted != nullptr) {
         step.key = keep(plan, wanted->key);
         step.value = keep(plan, wanted->value);
         step.lease = now == nullptr ? wanted->lease : 0;
+        step.keeps_lease = now != nullptr && has_lease(wanted);
         plan->result.put++;
     } else {
         step.key = keep(plan, now->key);
@@ -242,7 +252,7 @@ static enum pawl_status make_plan(struct pawl *p, struct plan *plan,
     enum pawl_status st;
 
     pages_init(&now, &plan->range, 0);
-    st = compare(p, &now, wanted, add_step, plan);
+    st = compare(p, &now, wanted, true, add_step, plan);
     if (st == PAWL_OK) {
         plan->result.header = now.page->header;
         plan->result.read_revision = now.options.revision;
@@ -274,7 +284,7 @@ static void move_largest_to_front(struct plan *plan)
 
 static struct pawl_put_options put_options(const struct step *s)
 {
-    return (struct pawl_put_options){.ignore_lease = s->mod_revision != 0,
+    return (struct pawl_put_options){.ignore_lease = s->keeps_lease,
                                      .lease = s->lease};
 }
 
@@ -458,7 +468,7 @@ enum pawl_status ctl_revert(struct pawl *p, struct pawl_bytes key, int64_t to,
     enum pawl_status st;
 
     plan.options.fence = options->fence;
-    plan.skips_leased = options->prefix;
+    plan.is_one_key = !options->prefix;
     arena_init(&plan.arena);
     /* Cannot fail. */
     (void)range_init(&plan.range, key, pawl_text(""), options->prefix, false);
@@ -519,7 +529,7 @@ enum pawl_status ctl_sync(struct pawl *p, const struct pawl_kv *kvs, size_t n,
                           const struct ctl_sync_options *options,
                           struct ctl_sync_result **result)
 {
-    struct plan plan = {.options = *options, .skips_leased = true};
+    struct plan plan = {.options = *options};
     struct pawl_get_result list = {.n_kvs = n};
     struct pages wanted = {.page = &list}; /* a single page, never released */
     struct pawl_kv *sorted;

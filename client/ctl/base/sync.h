@@ -37,16 +37,18 @@ struct ctl_sync_result {
     int64_t read_revision; /* the revision at which the keys were read */
     int64_t put, deleted;  /* numbers of keys */
     int64_t leased;        /* differing keys skipped because of a lease */
+    int64_t records;       /* records of --once-per that keep their value */
     int64_t transactions;  /* how many were needed; 0: nothing was written */
 };
 
 /*
  * Restore keys to the values that they had at revision `to`, and delete those
- * that did not exist then. The function never changes the keys of locks and
- * elections. With prefix, it also skips each key that has a lease or had one
- * then, because that key belongs to the client that renews the lease. Without
- * prefix, an existing key keeps its lease, and a deleted key gets its old lease
- * back.
+ * that did not exist then. A key that had no lease then has none afterwards.
+ * The function never changes the keys of locks and elections. With prefix, it
+ * also skips the records of `lock --once-per`, each key that had a lease then,
+ * and each new key with a lease, which belongs to the client that renews it.
+ * Without prefix, a key that had a lease keeps its present one, or gets its old
+ * one back if it was deleted.
  *
  * The keys that differ are collected in memory, and written in one transaction.
  * If the server rejects that as too large (by default, above 127 keys or 1.5
@@ -74,10 +76,9 @@ struct ctl_sync_options {
 
 /*
  * Store the keys and values of the n key-values in kvs, which may be in any
- * order. Only keys that differ are written, as by ctl_revert() with a prefix: a
- * key is skipped if it has a lease in the store or in kvs. The function reads
- * all keys from the lowest to the highest given key, or the whole prefix with
- * delete_others.
+ * order. Keys are written or skipped as by ctl_revert() with a prefix. The
+ * function reads all keys from the lowest to the highest given key, or the
+ * whole prefix with delete_others.
  *
  * PAWL_INVALID  a key is empty, occurs twice, or does not have the prefix
  * PAWL_REJECTED

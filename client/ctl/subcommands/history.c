@@ -530,8 +530,8 @@ const struct ctl_subcommand ctl_history_subcommands[] = {
      "Keys that did not exist at that revision are deleted. The revert is\n"
      "one transaction, or several if the server's limits require it, and\n"
      "stops if a key is modified concurrently. 'pawlctl diff KEY WHEN'\n"
-     "shows what would be undone. With --prefix, keys that have a lease, or\n"
-     "had one at that revision, are not changed.\n",
+     "shows what would be undone. A key that was permanent then is so again.\n"
+     "--prefix skips other keys with a lease, and the records of --once-per.\n",
      .min = 1, .max = 1, .expected = "a key", .prepare = prepare_revert,
      .flags = {CTL_FLAG(to), CTL_FLAG(prefix), CTL_FLAG(all_keys),
                CTL_FLAG(allow_empty), CTL_FENCE_FLAGS},

@@ -29,6 +29,7 @@ struct environment {
     char **variables;
     size_t n;
     FILE *err;
+    bool is_too_large; /* a variable is missing because of its size */
 };
 
 static void unset(struct environment *env, const char *name)
@@ -53,6 +54,7 @@ static void set_plain(struct environment *env, const char *name,
 
     unset(env, name);
     if (b.size > size_max) {
+        env->is_too_large = true;
         fprintf(env->err,
                 "pawlctl: watch: %s is not set: its size (%zu bytes) exceeds "
                 "the limit of %zu bytes\n",
@@ -128,20 +130,30 @@ static int run_command(struct ctl *ctl, char **command, char **variables,
 static int run_commands(struct ctl *ctl, const struct pawl_watch_result *r,
                         char **command)
 {
+    bool is_refused = false;
     int code = CTL_OK;
 
     for (size_t i = 0; i < r->n_events && code == CTL_OK; i++) {
         struct environment env;
 
         environment_init(&env, ctl->err, r, &r->events[i]);
-        code = run_command(ctl, command, env.variables,
-                           ctl->options.as_etcdctl ? pawl_text("")
-                                                   : r->events[i].kv.value);
+        if (!ctl->options.as_etcdctl) {
+            code =
+                run_command(ctl, command, env.variables, r->events[i].kv.value);
+        } else if (!env.is_too_large) {
+            code = run_command(ctl, command, env.variables, pawl_text(""));
+        } else { /* the command has no other way to get the value */
+            is_refused = true;
+            code = ctl_error(
+                ctl,
+                "%s was not run: the change does not fit in its environment",
+                command[0]);
+        }
         free(env.variables);
         arena_release(&env.arena);
     }
-    ctl->has_run_command = code != CTL_OK;
-    if (code != CTL_OK && ctl->options.as_etcdctl) {
+    ctl->has_run_command = code != CTL_OK && !is_refused;
+    if (ctl->has_run_command && ctl->options.as_etcdctl) {
         return ctl_error(ctl, "%s exited with %d", command[0], code);
     }
     return code;

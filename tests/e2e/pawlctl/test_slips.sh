@@ -123,8 +123,9 @@ future=$(date -u '+%F %T')
 check "a time in UTC lies in the future" changes_nothing 2 'in the future*-0[45]:00' ctl revert v/x --to "$future"
 check "diff rejects it too" exits_with 2 'in the future' ctl diff v/ "$future"
 check "a clock that is a little ahead does no harm" value_is v/x 2 --at "$(date -d '+40 seconds' '+%F %T')"
+check "a local time that is skipped is rejected" exits_with 2 'or never' ctl get v/x --at '2025-03-09 02:30'
 check "a local time that occurs twice is rejected" exits_with 2 'occurs twice' ctl get v/x --at '2025-11-02 01:30'
-for time in '2025-11-02 00:59' '2025-11-02 02:00' '2025-03-09 02:30' '2025-11-02T01:30-05:00'; do
+for time in '2025-11-02 00:59' '2025-11-02 02:00' '2025-03-09 01:59' '2025-03-09 03:00' '2025-11-02T01:30-05:00'; do
     check "$time is not" fails exits_with 2 '' ctl get v/x --at "$time"
 done
 check "a time after a dash is not a zone" exits_with 2 'is not a revision' ctl get v/x --at 2025-01-05-14:05
