@@ -323,7 +323,7 @@ static const char environment[] =
 "ETCD_DATA_DIR. etcd's other flags are ignored with a warning, except that the\n"
 "flags for a discovery service are an error.\n";
 
-/* These are the exit statuses of daemon/main.c. */
+/* These are the exit statuses of daemon/pawld.h. */
 static const char exit_statuses[] =
 "Exit statuses:\n"
 "   0  stopped by a signal\n"

@@ -61,7 +61,7 @@ struct options {
     unsigned priority; /* --leader-priority */
     size_t request_bytes_max, txn_ops_max;
     size_t streams_max; /* concurrent streams on one connection */
-    /* The memory that the process can use; main.c sets it, see ram_plan(). */
+    /* The memory that the process can use; process.c sets it: ram_plan(). */
     uint64_t ram_bytes;
     size_t memory_bytes_max; /* for all clients; 0: not chosen yet */
     uint64_t progress_interval_ms;
@@ -76,7 +76,7 @@ struct options {
     uint64_t compact_keep_ms;
     int64_t compact_keep_revisions;
     uint64_t quota_bytes;        /* 0: none */
-    uint64_t memory_quota_bytes; /* 0: main.c derives it from the machine */
+    uint64_t memory_quota_bytes; /* 0: derived from the machine */
     size_t cache_bytes_max;      /* 0: ram_plan() derives it */
     uint64_t auth_token_ttl_s;
     unsigned bcrypt_cost;
