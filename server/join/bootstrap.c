@@ -207,16 +207,18 @@ size_t bootstrap_find(const struct raft *r,
 {
     size_t n = 0;
 
-    for (; n < BOOTSTRAP_ENTRIES_MAX; n++) {
+    for (;; n++) {
         const struct raft_entry *e = raft_entry_at(r, raft_first_index(r) + n);
 
         if (e == nullptr || e->term != BOOTSTRAP_TERM ||
             (n == 0 && e->type != RAFT_ENTRY_CONFIG)) {
-            break;
+            return n;
+        }
+        if (n == BOOTSTRAP_ENTRIES_MAX) {
+            return 0; /* a newer version has written them */
         }
         entries[n] = (ProtobufCBinaryData){e->size, (uint8_t *)e->data};
     }
-    return n;
 }
 
 /* ---- the files ----------------------------------------------------------- */

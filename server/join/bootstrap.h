@@ -61,7 +61,7 @@ void bootstrap_release(struct bootstrap *b);
 void bootstrap_append(const struct bootstrap *b,
                       struct raft_store_content *log);
 /* Borrow the bootstrap entries from the log of r. Returns their number, or 0 if
- * they are compacted. */
+ * they are compacted or too many. */
 size_t bootstrap_find(const struct raft *r,
                       ProtobufCBinaryData entries[BOOTSTRAP_ENTRIES_MAX]);
 /* Encode a configuration with these voters. */

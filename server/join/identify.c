@@ -97,7 +97,10 @@ static void respond_without_data(struct identify *s, struct rpc_call *c,
     s->n_creates += rq->creates ? 1 : 0;
     rs.flags_hash = s->flags_hash;
     rs.backup_hash = s->backup_hash;
-    rs.bootstrap_requested = s->bootstrap_requested;
+    /* After a restore, an older server is left to create the cluster. */
+    rs.bootstrap_requested =
+        s->bootstrap_requested && (s->backup_hash == 0 || rq->checks_bootstrap);
+    rs.checks_bootstrap = true;
     rs.member = s->initial_member->id;
     rs.key = bytes_of(member_key(s->initial_member));
     rpc_call_reply(c, &rs.base);

@@ -111,6 +111,7 @@ static enum join_outcome ask(struct joiner *j, const struct member *servers,
     rq.member = c->self.id;
     rq.peer_urls = c->self.peer_urls;
     rq.n_peer_urls = c->self.n_peer_urls;
+    rq.checks_bootstrap = true;
     rq.creates = j->phase == PHASE_CONFIRM_EMPTY;
     rq.linearizable = j->phase == PHASE_JOIN || j->phase == PHASE_REJOIN;
     rq.rejoin = j->phase == PHASE_REJOIN;
@@ -190,13 +191,21 @@ static enum join_outcome become(const struct joiner *j, const response *rs,
                                 raft_id id, struct join_result *out)
 {
     ASSERT(!has_lost_log(j, rs, id));
-    out->cluster_id = rs->cluster;
-    out->member_id = id;
-    members_put_all(&out->members, rs->members, rs->n_members);
     if (j->phase == PHASE_DISCOVER) {
         bootstrap_copy(&out->bootstrap, rs->bootstrap_entries,
                        rs->n_bootstrap_entries);
+        /* Restored members could elect a leader that lacks these entries. */
+        if (out->bootstrap.n != rs->n_bootstrap_entries) {
+            return report(out, JOIN_FAILED,
+                          "cannot read the %zu bootstrap entries of cluster "
+                          "%" PRIx64 "; start this member with the version of "
+                          "pawld that has created the cluster",
+                          rs->n_bootstrap_entries, rs->cluster);
+        }
     }
+    out->cluster_id = rs->cluster;
+    out->member_id = id;
+    members_put_all(&out->members, rs->members, rs->n_members);
     log_line(LOG_INFO, "joining cluster %" PRIx64 " as member %" PRIx64,
              rs->cluster, id);
     return JOIN_DONE;
@@ -461,21 +470,32 @@ static bool collect_keys(struct joiner *j, const struct identify_round *r)
     return are_same;
 }
 
-/* Of the initial members that were asked for a new cluster, the one with the
- * lowest id creates it. Returns NULL if none was asked. */
+/*
+ * Of the initial members that were asked for a new cluster, the one with the
+ * lowest id creates it. Returns NULL if none was asked. After a restore, a
+ * member without checks_bootstrap takes precedence, because it might discard
+ * the entries of this version, and then serve without them.
+ */
 static const struct member *find_creator(const struct joiner *j,
                                          const struct identify_round *r)
 {
+    const struct member *lowest = nullptr;
+
     for (size_t i = 0; i < j->initial_members.n; i++) {
         const struct member *m = &j->initial_members.list[i];
         const struct identify_call *call = find_call(j, r, m->id);
+        const response *rs = call != nullptr ? call->response : nullptr;
 
-        if (call != nullptr ? call->response->bootstrap_requested
-                            : j->config.identify->bootstrap_requested) {
+        if (rs != nullptr && rs->backup_hash != 0 && !rs->checks_bootstrap) {
             return m;
         }
+        if (lowest == nullptr &&
+            (rs != nullptr ? rs->bootstrap_requested
+                           : j->config.identify->bootstrap_requested)) {
+            lowest = m;
+        }
     }
-    return nullptr;
+    return lowest;
 }
 
 /*

@@ -126,6 +126,7 @@ TEST(F6_empty_server_reports_its_flags_and_counts_the_queries_of_a_creator)
     services[0].flags_hash = FLAGS_HASH;
     services[0].backup_hash = 9;
     services[0].bootstrap_requested = true;
+    rq.checks_bootstrap = true;
     rs = ask(2, rq);
     ck_assert(!rs->has_data && rs->bootstrap_requested && rs->member == 1);
     ck_assert(rs->flags_hash == FLAGS_HASH && rs->backup_hash == 9);
@@ -134,6 +135,33 @@ TEST(F6_empty_server_reports_its_flags_and_counts_the_queries_of_a_creator)
     rq.creates = true;
     ck_assert_ptr_nonnull(ask(2, rq));
     ck_assert_uint_eq(services[0].n_creates, 1);
+}
+
+/* _i: this server was restored. */
+TEST(J7_restored_server_leaves_the_bootstrap_to_an_older_version, .runs = 2)
+{
+    const response *rs;
+
+    services[0].initial_member = &peer_members[0];
+    services[0].backup_hash = (uint64_t)_i;
+    services[0].bootstrap_requested = true;
+    rs = ask(2, request_of(2));
+    ck_assert(rs->checks_bootstrap && rs->bootstrap_requested == (_i == 0));
+}
+
+/* _i: the log has one bootstrap entry more than this version can send. */
+TEST(J7_member_sends_all_bootstrap_entries_or_none, .runs = 2)
+{
+    bootstrap_cluster(peer_members, 3);
+    while (stored.n_entries < BOOTSTRAP_ENTRIES_MAX + (size_t)_i) {
+        raft_store_content_append(
+            &stored, &(struct raft_entry){.index = stored.n_entries + 1,
+                                          .term = 1,
+                                          .type = RAFT_ENTRY_COMMAND});
+    }
+    run_member(1);
+    ck_assert_uint_eq(ask(2, request_of(2))->n_bootstrap_entries,
+                      _i == 0 ? BOOTSTRAP_ENTRIES_MAX : 0);
 }
 
 TEST(F6_any_caller_learns_the_members_but_only_a_member_gets_the_secrets)

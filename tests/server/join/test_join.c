@@ -23,6 +23,8 @@ struct other {
     bool lacks_leader;  /* with data: it cannot get a read index */
     bool member_ran;    /* with data: member has published its client URLs */
     bool has_compacted; /* with data: it lacks the bootstrap entries */
+    bool is_old;        /* without data: it lacks checks_bootstrap */
+    bool is_new;        /* with data: it has too many bootstrap entries */
     uint64_t backup_hash;
     uint8_t key;      /* each byte of its own; with data: of that of member */
     uint64_t cluster; /* with data: is added to CLUSTER */
@@ -53,12 +55,13 @@ static void on_identify(struct rpc_call *c, const ProtobufCMessage *m)
         PAWL__PEER__V1__IDENTIFY_RESPONSE__INIT;
     Pawl__Command__V1__Member listed = PAWL__COMMAND__V1__MEMBER__INIT;
     Pawl__Command__V1__Member *list = &listed;
-    ProtobufCBinaryData entry = bytes_of(slice_of_buffer(&entries.entries[0]));
+    ProtobufCBinaryData sent[BOOTSTRAP_ENTRIES_MAX + 1];
     const Pawl__Peer__V1__IdentifyRequest *rq = (const void *)m;
     struct other *o = rpc_call_service(c);
     uint8_t key[PEER_KEY_BYTES];
 
     ck_assert(rq->member == config.self.id && rq->n_peer_urls == 1);
+    ck_assert(rq->checks_bootstrap);
     o->was_announced = rq->creates;
     o->was_linearizable = rq->linearizable;
     o->n_asked++;
@@ -81,9 +84,14 @@ static void on_identify(struct rpc_call *c, const ProtobufCMessage *m)
     listed.n_client_urls = o->member_ran ? 1 : 0;
     listed.peer_key = rs.key;
     rs.members = &list;
-    rs.bootstrap_entries = &entry;
+    rs.checks_bootstrap = !o->is_old;
+    for (size_t i = 0; i < ARRAY_LENGTH(sent); i++) {
+        sent[i] = bytes_of(slice_of_buffer(entries.entries));
+    }
+    rs.bootstrap_entries = sent;
     rs.n_members = o->has_data && o->member != 0;
     rs.n_bootstrap_entries = o->has_compacted ? 0 : rs.n_members;
+    rs.n_bootstrap_entries += o->is_new ? BOOTSTRAP_ENTRIES_MAX : 0;
     rpc_call_reply(c, &rs.base);
     if (o->after != nullptr) {
         o->after(o);
@@ -414,6 +422,31 @@ TEST(J7_members_restored_from_different_backups_do_not_form_a_cluster)
     give_data(&others[1], 1, 9);
     ck_assert_int_eq(run(), JOIN_FAILED);
     assert_text("is a member of cluster 7");
+}
+
+/* Bit 0 of _i: the members were restored. Bit 1: n3 is of an older version. */
+TEST(J7_member_of_an_older_version_creates_a_restored_cluster, .runs = 4)
+{
+    prepare(1);
+    if (_i & 1) {
+        config.restored =
+            (struct bootstrap_marker){.revision = 5, .backup_hash = 1};
+        others[0].backup_hash = others[1].backup_hash = 1;
+    }
+    others[1].is_old = _i & 2;
+    ck_assert_int_eq(run(), _i == 3 ? JOIN_WAITING : JOIN_DONE);
+    if (_i == 3) {
+        assert_text("waiting for member n3");
+    }
+}
+
+TEST(J7_member_does_not_start_without_the_bootstrap_entries_that_it_was_sent)
+{
+    prepare(2);
+    give_data(&others[0], 2, OWN_KEY);
+    others[0].is_new = true;
+    ck_assert_int_eq(run(), JOIN_FAILED);
+    assert_text("cannot read the 5 bootstrap entries");
 }
 
 /* _i: the last server is in a cluster. */
