@@ -380,24 +380,46 @@ static bool may_list_members(const struct identify *s,
     return ms->n == 0 || trusts_addresses(s);
 }
 
+static void warn_of_ignored_list(struct identify *s,
+                                 const struct identify_call *call)
+{
+    if (s->warned_ms != 0 && clock_ms() - s->warned_ms < CHECK_MS_MAX) {
+        return;
+    }
+    s->warned_ms = clock_ms();
+    log_line(LOG_WARN,
+             "ignoring the member list of %s (%s), because there is no cluster "
+             "secret to verify that server; if it is yours, restart it, this "
+             "member and all others with the same --cluster-secret-file",
+             call->server->name, call->address);
+}
+
 /* Use the list of the server with the highest applied index. A server that
  * lags, or was removed, may have old addresses. */
 static void use_newest_list(struct identify *s)
 {
+    const struct identify_call *ignored = nullptr;
     const response *newest = nullptr;
     struct members list = {};
 
     for (size_t k = 0; k < s->round->n; k++) {
         const response *rs = s->round->calls[k].response;
 
-        if (rs != nullptr && rs->has_data &&
-            rs->cluster == s->options->cluster_id &&
-            may_list_members(s, &s->round->calls[k]) &&
-            (newest == nullptr || rs->applied_index > newest->applied_index)) {
+        if (rs == nullptr || !rs->has_data ||
+            rs->cluster != s->options->cluster_id) {
+            continue;
+        }
+        if (!may_list_members(s, &s->round->calls[k])) {
+            ignored = &s->round->calls[k];
+        } else if (newest == nullptr ||
+                   rs->applied_index > newest->applied_index) {
             newest = rs;
         }
     }
     if (newest == nullptr) {
+        if (ignored != nullptr) {
+            warn_of_ignored_list(s, ignored);
+        }
         return;
     }
     members_put_all(&list, newest->members, newest->n_members);

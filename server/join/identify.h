@@ -40,6 +40,7 @@ struct identify {
     bool wants_member_list; /* use the member lists that the round returns */
     uint64_t asked_ms;      /* when the last round began */
     uint64_t check_ms;      /* the delay before the next check of the flags */
+    uint64_t warned_ms;     /* when an ignored member list was last logged */
     /* A server of --initial-cluster that is not a member here, and that was in
      * another cluster in the last round: "NAME (ADDRESS)". Or empty. */
     char foreign_server[256];

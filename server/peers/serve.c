@@ -16,7 +16,9 @@
 /* This text omits the caller's URL, which an attacker could have chosen. */
 #define UNLISTED_ADVICE                                                        \
     "; if that member was added while this one was down, and no leader is "    \
-    "elected, add it to this member's --initial-cluster and restart; see "     \
+    "elected, add it to this member's --initial-cluster, give all members "    \
+    "the same --cluster-secret-file unless they have peer certificates, and "  \
+    "restart; see "                                                            \
     "docs/operate/members.md, \"A member that missed a membership change\""
 
 /* ---- Hello --------------------------------------------------------------- */

@@ -446,6 +446,7 @@ TEST(outdated_member_takes_a_list_only_from_a_server_that_may_have_the_data,
     finish_round();
     ck_assert_msg(knows_key_of(OUTSIDER) == lists[_i].is_taken, "%s",
                   lists[_i].why);
+    ck_assert((services[0].warned_ms != 0) == !lists[_i].is_taken);
 }
 
 TEST(F06_server_of_the_flags_is_reported_while_it_is_in_another_cluster)
