@@ -7,6 +7,8 @@
  * 3. Create the log if this is the first start, and load the data directory.
  * 4. If the log is corrupt, fetch the missing entries from the other members,
  *    and load the data directory again.
+ * 5. Before --force-new-cluster takes effect in step 2 or 3, make sure that no
+ *    other server has a leader.
  *
  * start_step(), at the end of the file, runs the step that is due. A helper
  * that returns char * returns NULL, or an error message from malloc.
@@ -57,6 +59,7 @@ void start_free(struct start *s)
         return;
     }
     joiner_free(s->joiner);
+    identify_round_free(s->round);
     discovery_free(s->discovery);
     repair_free(s->repair);
     datadir_release(&s->dir);
@@ -102,9 +105,10 @@ static void set_state(struct start *s, enum start_state next)
 {
     static const unsigned allowed_from[] = {
         [STATE_INSPECTING] = 1u << STATE_JOINING, /* SRV records have changed */
-        [STATE_JOINING] = 1u << STATE_INSPECTING,
+        [STATE_JOINING] = 1u << STATE_INSPECTING | 1u << STATE_ASKING,
         [STATE_IDENTIFIED] = 1u << STATE_INSPECTING | 1u << STATE_JOINING |
-                             1u << STATE_REPAIRING,
+                             1u << STATE_ASKING | 1u << STATE_REPAIRING,
+        [STATE_ASKING] = 1u << STATE_INSPECTING | 1u << STATE_IDENTIFIED,
         [STATE_REPAIRING] = 1u << STATE_IDENTIFIED,
         [STATE_READY] = 1u << STATE_IDENTIFIED,
     };
@@ -198,6 +202,12 @@ static char *check_name(const struct start *s, const struct members *ms,
 /* ---- 1. inspect the data directory --------------------------------------- */
 
 static enum start_status begin_join(struct start *s);
+static enum start_status begin_asking(struct start *s);
+
+static bool must_ask_before_forcing(const struct start *s)
+{
+    return s->config.options->force && s->asked_ms == 0;
+}
 
 /* A state.db without a raft.db belongs to a member that has lost its log,
  * unless a restore has just written it. */
@@ -251,7 +261,10 @@ static enum start_status inspect_directory(struct start *s)
                                   o->data_dir));
     }
     error = was_restored(s) ? nullptr : claim_check_no_restore(o->data_dir);
-    return error != nullptr ? fail(s, error) : begin_join(s);
+    if (error != nullptr) {
+        return fail(s, error);
+    }
+    return must_ask_before_forcing(s) ? begin_asking(s) : begin_join(s);
 }
 
 /* ---- 2. the first start: join or bootstrap a cluster --------------------- */
@@ -613,6 +626,9 @@ static enum start_status finish_load(struct start *s,
     if (error != nullptr) {
         return fail(s, error);
     }
+    if (status == DATADIR_OK && must_ask_before_forcing(s)) {
+        return begin_asking(s);
+    }
     if (status == DATADIR_OK && s->config.options->force) {
         error = force_new_cluster(s);
         if (error != nullptr) {
@@ -705,6 +721,74 @@ static enum start_status continue_repair(struct start *s)
     return finish_load(s, datadir_repair_end(&s->dir));
 }
 
+/* ---- 5. look for a leader before forcing a new cluster ------------------- */
+
+static void add_servers(struct start *s, const struct member *list, size_t n)
+{
+    for (size_t i = 0; i < n; i++) {
+        members_put(&s->servers_to_ask, &list[i]);
+    }
+}
+
+/* Only a member of a cluster with a leader can answer this request with data.
+ * It waits for an election that is in progress. */
+static enum start_status begin_asking(struct start *s)
+{
+    const struct options *o = s->config.options;
+    Pawl__Peer__V1__IdentifyRequest rq = PAWL__PEER__V1__IDENTIFY_REQUEST__INIT;
+    struct members logged = {};
+
+    /* The newer address of a member replaces the older one. */
+    add_servers(s, o->initial_members, o->n_initial_members);
+    if (s->state == STATE_IDENTIFIED) {
+        const struct members *applied = applier_member_set(s->dir.applier);
+
+        add_servers(s, applied->list, applied->n);
+        read_logged_members(&s->dir.log, &logged);
+        add_servers(s, logged.list, logged.n);
+        members_release(&logged);
+    }
+    rq.linearizable = true;
+    startup_report("checking that the old cluster has no leader");
+    s->round = identify_ask(&s->identify, s->servers_to_ask.list,
+                            s->servers_to_ask.n, o->name, &rq);
+    s->asked_ms = clock_ms();
+    set_state(s, STATE_ASKING);
+    return START_WAITING;
+}
+
+static enum start_status continue_asking(struct start *s)
+{
+    uint64_t wait_ms = peers_attempt_ms(s->config.options->election_ms);
+
+    for (size_t i = 0; i < s->round->n; i++) {
+        const struct identify_call *call = &s->round->calls[i];
+
+        if (call->response != nullptr && call->response->has_data) {
+            return fail(
+                s, mem_printf(
+                       "--force-new-cluster: %s (%s) is a member of cluster "
+                       "%" PRIx64 ", which has a leader, so a new cluster "
+                       "would cause a split brain. Start this member without "
+                       "the flag, or first stop all members of that cluster. "
+                       "To use the data in a separate cluster, restore it; see "
+                       "docs/recover/recovery.md",
+                       call->server->name, call->address,
+                       call->response->cluster));
+        }
+    }
+    if (s->round->n_open > 0 && clock_ms() - s->asked_ms < wait_ms) {
+        return START_WAITING;
+    }
+    identify_round_free(s->round);
+    s->round = nullptr;
+    if (!has_run_before(s)) {
+        return begin_join(s);
+    }
+    set_state(s, STATE_IDENTIFIED);
+    return finish_load(s, DATADIR_OK);
+}
+
 /* ---- the next step ------------------------------------------------------- */
 
 enum start_status start_step(struct start *s)
@@ -719,6 +803,8 @@ enum start_status start_step(struct start *s)
         return cluster != nullptr ? restart_join(s, cluster) : continue_join(s);
     case STATE_IDENTIFIED:
         return open_directory(s);
+    case STATE_ASKING:
+        return continue_asking(s);
     case STATE_REPAIRING:
         return continue_repair(s);
     case STATE_READY:

@@ -16,6 +16,9 @@
  *         └─ no data ──► JOINING ────────┘  │   └─────────────┐
  *                                           └─ corrupt ──► REPAIRING
  *
+ * With --force-new-cluster, ASKING comes before JOINING, or else interrupts
+ * IDENTIFIED once the data is loaded.
+ *
  * No function here terminates the process or waits for anything but a disk, so
  * the simulator starts its members with the same code. Main thread.
  */
@@ -62,6 +65,7 @@ enum start_state {
     STATE_INSPECTING,
     STATE_JOINING,
     STATE_IDENTIFIED,
+    STATE_ASKING,
     STATE_REPAIRING,
     STATE_READY,
 };
@@ -89,11 +93,13 @@ struct start {
      * The marker file "bootstrap", as it was found or written during startup.
      */
     struct bootstrap_marker marker;
+    struct members servers_to_ask; /* after a restore, and while ASKING */
+    struct identify_round *round;  /* while ASKING */
+    uint64_t asked_ms;             /* when ASKING began; 0: it has not */
     /* These fields are used only in the first start of a member. */
     struct restored_cluster restored;
-    struct members servers_to_ask; /* after a restore */
-    struct joiner *joiner;         /* while JOINING */
-    struct discovery *discovery;   /* while JOINING, with --discovery-srv */
+    struct joiner *joiner;       /* while JOINING */
+    struct discovery *discovery; /* while JOINING, with --discovery-srv */
     struct join_result joined;
 };
 

@@ -189,8 +189,13 @@ TEST(C11_forced_new_cluster_does_not_stop_the_quorum)
                            "--force-new-cluster", nullptr};
 
     cluster_kill(c, 2);
+    /* The flag is refused if the others respond with a leader. */
+    cluster_pause(c, 0);
+    cluster_pause(c, 1);
     cluster_start_with(c, 2, flags);
     step_put_with_retries(c, 2, "alone", "v");
+    cluster_resume(c, 0);
+    cluster_resume(c, 1);
     for (size_t i = 0; i < 2; i++) {
         /* There is an election, and it gets messages of both. */
         cluster_kill(c, i);

@@ -284,6 +284,19 @@ TEST(F06_image_with_a_key_but_no_log_joins_under_a_new_id)
     cluster_free(c);
 }
 
+/* The flag is refused if the others respond with a leader. */
+static void force_while_the_others_pause(size_t n_listed, const char **forced)
+{
+    for (size_t i = 1; i < 3; i++) {
+        cluster_pause(c, i);
+    }
+    member_bootstrap_with(c, 0, n_listed, forced);
+    step_wait_for_log(c, 0, "the only member of the new cluster");
+    for (size_t i = 1; i < 3; i++) {
+        cluster_resume(c, i);
+    }
+}
+
 /*
  * The old members connect to the forced member, which has their flags. But the
  * operator has decided that it is the cluster now.
@@ -299,7 +312,7 @@ TEST(J08_forced_member_is_not_stopped_by_its_old_cluster)
     add_the_others(1);
     cluster_kill(c, 0);
     put(1);
-    member_bootstrap_with(c, 0, 1, forced);
+    force_while_the_others_pause(1, forced);
     wait_until(cluster_log_has(c, 1, status_text(ST_CLUSTER_ID_MISMATCH)) &&
                    cluster_log_has(c, 2, status_text(ST_CLUSTER_ID_MISMATCH)),
                short_sleep());
@@ -323,7 +336,7 @@ TEST(J08_forced_member_does_not_stop_its_old_cluster)
     put(0);
     cluster_stop(c, 0); /* so state.db has the members that it calls */
     put(1);
-    member_bootstrap_with(c, 0, 3, forced);
+    force_while_the_others_pause(3, forced);
     wait_until(cluster_log_has(c, 1, status_text(ST_CLUSTER_ID_MISMATCH)) &&
                    cluster_log_has(c, 2, status_text(ST_CLUSTER_ID_MISMATCH)),
                short_sleep());
