@@ -3,6 +3,7 @@
  */
 #include "server/login/jwt.h"
 
+#include <inttypes.h>
 #include <json-c/json.h>
 #include <math.h>
 #include <openssl/crypto.h>
@@ -11,6 +12,7 @@
 #include <openssl/evp.h>
 #include <openssl/pem.h>
 #include <openssl/rsa.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -324,6 +326,9 @@ static bool verify(const struct jwt_key *k, struct slice text,
 
 /* ---- tokens -------------------------------------------------------------- */
 
+/* This claim is a hexadecimal string, because JSON libraries round numbers. */
+#define CLUSTER_CLAIM "pawl_cluster_id"
+
 static void add(struct json_object *claims, const char *name, int64_t number)
 {
     if (number != 0) {
@@ -348,6 +353,12 @@ char *jwt_encode(const struct jwt_key *k, const struct jwt_claims *claims)
     add(json, "revision", (int64_t)claims->revision);
     add(json, "index", (int64_t)claims->index);
     add(json, "exp", claims->expires_s);
+    if (claims->cluster_id != 0) {
+        char id[17];
+
+        (void)snprintf(id, sizeof(id), "%" PRIx64, claims->cluster_id);
+        json_object_object_add(json, CLUSTER_CLAIM, json_object_new_string(id));
+    }
     text = json_object_to_json_string_ext(json, JSON_C_TO_STRING_PLAIN);
     buffer_append(&b, k->head, k->head_size);
     append_base64(&b, text, strlen(text));
@@ -416,6 +427,22 @@ static bool read_time(const struct json_object *json, const char *name,
     return true;
 }
 
+/* Reads the optional cluster id, and returns false if it is malformed. */
+static bool read_cluster_id(const struct json_object *json, uint64_t *id)
+{
+    struct json_object *value;
+    char *end;
+
+    if (!json_object_object_get_ex(json, CLUSTER_CLAIM, &value)) {
+        return true;
+    }
+    if (!json_object_is_type(value, json_type_string)) {
+        return false;
+    }
+    *id = strtoull(json_object_get_string(value), &end, 16);
+    return *id != 0 && *end == '\0';
+}
+
 /*
  * Read the claims of a token whose signature is verified. The method in the
  * header must equal ours, but is never used to choose the algorithm.
@@ -442,7 +469,8 @@ static bool read_claims(const struct jwt_key *k, struct slice head,
             claims->index = json_object_get_uint64(index);
         }
         ok = read_time(json, "exp", &claims->expires_s) &&
-             read_time(json, "nbf", &claims->not_before_s);
+             read_time(json, "nbf", &claims->not_before_s) &&
+             read_cluster_id(json, &claims->cluster_id);
     }
     json_object_put(header);
     json_object_put(json);

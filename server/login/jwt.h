@@ -19,6 +19,8 @@ struct jwt_claims {
     uint64_t revision;
     /* The login's index in the Raft log; 0: the token has no index. */
     uint64_t index;
+    /* The cluster that has issued the token; 0: the token does not say. */
+    uint64_t cluster_id;
     int64_t expires_s; /* Unix time; 0: the token has no expiry */
     /* Unix time; 0: valid from the start. jwt_encode() ignores it. */
     int64_t not_before_s;

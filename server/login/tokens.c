@@ -320,6 +320,7 @@ char *tokens_issue(struct tokens *t, const struct auth *a,
         .user = who.user,
         .revision = who.revision,
         .index = t->is_simple ? index : 0,
+        .cluster_id = t->is_simple ? 0 : t->cluster_id,
         .expires_s = t->is_simple ? 0 : now.unix_s + (int64_t)t->ttl_s,
     };
 
@@ -378,6 +379,11 @@ static enum status identify(struct tokens *t, const struct auth *a,
         *claims = k->claims;
     } else if (t->key == nullptr ||
                !jwt_decode(t->key, token, scratch, claims)) {
+        return ST_INVALID_AUTH_TOKEN;
+    }
+    /* A recovery rolls the auth revision back, so the revision of an earlier
+     * cluster's token does not show whether its password was replaced. */
+    if (claims->cluster_id != 0 && claims->cluster_id != t->cluster_id) {
         return ST_INVALID_AUTH_TOKEN;
     }
     if (is_outside_lifetime(t, a, claims, now) || !is_current(a, claims)) {

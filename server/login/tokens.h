@@ -21,7 +21,7 @@ struct tokens;
 /*
  * option is as etcd's --auth-token: "simple", or
  * "jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE,ttl=5m". ttl_s is the TTL
- * of simple tokens. cluster_id makes the simple tokens of another cluster
+ * of simple tokens. cluster_id makes the tokens of another cluster
  * invalid, even if that cluster was restored from the same backup. Returns NULL
  * with error set on failure.
  */

@@ -553,6 +553,11 @@ static const struct {
     {true, HS256, CLAIMS(",\"exp\":0,\"nbf\":1800000000")},
     {true, HS256, CLAIMS(",\"exp\":1800000001.5")},
     {true, HS256, CLAIMS(",\"note\":\"\\\\u0000\"")},
+    {true, HS256, CLAIMS(",\"pawl_cluster_id\":\"7\"")},
+    {false, HS256, CLAIMS(",\"pawl_cluster_id\":\"8\"")},
+    {false, HS256, CLAIMS(",\"pawl_cluster_id\":\"0\"")},
+    {false, HS256, CLAIMS(",\"pawl_cluster_id\":\"7x\"")},
+    {false, HS256, CLAIMS(",\"pawl_cluster_id\":7")},
     {false, HS256, CLAIMS(",\"nbf\":1800000001")},
     {false, HS256, CLAIMS(",\"exp\":0.5")},
     {false, HS256, CLAIMS(",\"exp\":1e19")},
@@ -578,6 +583,28 @@ static const char *option_with_secret(const char *more)
     ck_assert(f != nullptr && fputs("secret", f) >= 0 && fclose(f) == 0);
     return arena_printf(&m.arena, "jwt,sign-method=HS256,priv-key=%s%s", path,
                         more);
+}
+
+/* A recovered cluster has the same users and key files, but another id. */
+TEST(jwt_is_valid_only_in_the_cluster_that_has_issued_it)
+{
+    const char *option = option_with_secret("");
+    struct tokens *other[2];
+    struct auth_subject who;
+    char *token;
+
+    for (size_t i = 0; i < 2; i++) {
+        other[i] =
+            tokens_new(option, TTL_S, UINT64_MAX - i, error, sizeof(error));
+    }
+    tokens_free(tokens);
+    tokens = tokens_new(option, TTL_S, UINT64_MAX, error, sizeof(error));
+    token = log_in("u");
+    ck_assert_int_eq(identify_at(other[0], token, &who), ST_OK);
+    ck_assert_int_eq(identify_at(other[1], token, &who), ST_INVALID_AUTH_TOKEN);
+    tokens_free(other[0]);
+    tokens_free(other[1]);
+    free(token);
 }
 
 TEST(signed_token_needs_well_formed_claims_and_the_right_time,
