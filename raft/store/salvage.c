@@ -240,3 +240,29 @@ bool raft_store_salvage_read(const struct raft_store_options *options,
     raft_store_close(file);
     return ok;
 }
+
+/* The entry that begins a term has no data, and often ends the log of a member
+ * that was stopped cleanly. */
+bool raft_store_has_no_data_after(const char *path, raft_index index)
+{
+    struct raft_store *file = raft_mem_alloc(1, sizeof(*file));
+    bool has_none;
+
+    file->path = raft_mem_alloc(1, 1); /* no error is reported */
+    file->ids_from_file = true;
+    has_none = sql_open_read_only(path, false, &file->db) &&
+               sqlite3_busy_timeout(file->db, 0) == SQLITE_OK &&
+               store_prepare_statements(file) == RAFT_STORE_OK &&
+               store_check_meta(file) == RAFT_STORE_OK &&
+               store_get_state(file) == RAFT_STORE_OK;
+    while (has_none && index < file->last_index) {
+        struct raft_entry e = read_entry(file, ++index);
+
+        has_none = e.type != 0 && e.size == 0;
+        if (e.size > 0) {
+            raft_mem_free((void *)e.data);
+        }
+    }
+    raft_store_close(file);
+    return has_none;
+}

@@ -73,6 +73,14 @@ bool raft_store_salvage_offer(struct raft_store_salvage *s,
  */
 void raft_store_salvage_give_up(struct raft_store_salvage *s);
 
+/*
+ * Returns true only if it is certain that the file at path has had no entry
+ * with data after index. So the result is false if the end of the log is
+ * corrupt, if it cannot be read, or if another process has the store open. The
+ * directory may be read-only.
+ */
+bool raft_store_has_no_data_after(const char *path, raft_index index);
+
 #ifdef __GNUC__
 #pragma GCC visibility pop
 #endif

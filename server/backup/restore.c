@@ -6,14 +6,12 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <sqlite3.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "proto/base/text.h"
-#include "raft/store/sql/sql.h"
+#include "raft/store/salvage.h"
 #include "server/backup/rebuild.h"
 #include "server/base/files.h"
 #include "server/base/logger.h"
@@ -22,14 +20,31 @@
 #include "server/recovery/claim.h"
 #include "server/statedb/dump.h"
 
+/* Returns the directory of source if that is a state.db beside a raft.db, or
+ * else NULL. The caller frees it. */
+static char *logged_directory(const char *source)
+{
+    const char *name = text_file_name(source);
+    int size = (int)(name - source);
+    char *log = mem_printf("%.*sraft.db", size, source);
+    bool has_log = strcmp(name, "state.db") == 0 && files_exist(log);
+
+    free(log);
+    return has_log ? mem_printf("%.*s.", size, source) : nullptr;
+}
+
 void restore_drop_privileges(struct options *o)
 {
     char *wal = mem_printf("%s-wal", o->restore_from);
-    /* On standard input, a state.db would lose the writes in its WAL. */
-    int fd = strcmp(o->restore_from, "-") == 0 || files_exist(wal)
+    char *directory = logged_directory(o->restore_from);
+    /* On standard input, a state.db would lose the writes in its WAL, and could
+     * not be compared with its log. */
+    int fd = strcmp(o->restore_from, "-") == 0 || files_exist(wal) ||
+                     directory != nullptr
                  ? -1
                  : owner_open_input(o->restore_from);
 
+    free(directory);
     free(wal);
     owner_become(o->member_dir, &o->restore_from, 1);
     if (fd < 0) {
@@ -44,51 +59,43 @@ void restore_drop_privileges(struct options *o)
     close(fd);
 }
 
-/* The entry that begins a term has no data, and often ends the log of a member
- * that was stopped cleanly. */
-#define LAST_CHANGE                                                            \
-    "SELECT coalesce(max(\"index\"), 0) FROM entry WHERE length(data) > 0"
-
-/* Returns -1 if the file is corrupt, locked by its member, or unreadable. */
-static int64_t query_index(const char *path, const char *sql)
+static void check_log_beside(const char *source)
 {
-    sqlite3 *db;
-    int64_t index;
-    bool ok = statedb_connect_read_only(path, false, &db) &&
-              sqlite3_busy_timeout(db, 0) == SQLITE_OK &&
-              sql_get_int(db, sql, &index);
+    char *directory = logged_directory(source), *log;
+    struct statedb_dump *dump;
+    struct changeset state = {};
+    bool has_state;
 
-    (void)sqlite3_close(db); /* nothing was written */
-    return ok ? index : -1;
+    if (directory == nullptr) {
+        return;
+    }
+    /* The restore itself explains why an empty or corrupt state is useless. */
+    has_state = statedb_dump_open(source, false, &dump, &state) == STATEDB_OK &&
+                state.index > 0;
+    statedb_dump_close(dump);
+    log = mem_printf("%s/raft.db", directory);
+    if (has_state && !raft_store_has_no_data_after(log, state.index)) {
+        log_die("restore: %s may lack acknowledged writes, because the raft.db "
+                "beside it has later entries or cannot be read. Make sure that "
+                "its member is stopped, run 'pawl-salvage --output OUT %s', "
+                "and restore OUT/backup.db. To give up those writes, copy "
+                "state.db and any state.db-wal to another directory, and "
+                "restore that copy",
+                source, directory);
+    }
+    free(log);
+    free(directory);
 }
 
 void restore_check_log(const char *source)
 {
-    const char *name = text_file_name(source);
-    char *directory = mem_printf("%.*s.", (int)(name - source), source);
-    char *log = mem_printf("%s/raft.db", directory);
-    char *wal = mem_printf("%s-wal", source);
-    struct stat st;
-    /* The restore itself explains why an empty or corrupt state is useless. */
-    int64_t applied =
-        strcmp(name, "state.db") == 0 && files_exist(log)
-            ? query_index(source, "SELECT applied_index FROM state")
-            : 0;
-    int64_t last = applied > 0 ? query_index(log, LAST_CHANGE) : 0;
+    char *target = realpath(source, nullptr);
 
-    /* If the log cannot be read, a WAL shows that there was no clean stop. */
-    if (last >= 0 ? last > MAX(applied, 0)
-                  : stat(wal, &st) == 0 && st.st_size > 0) {
-        log_die("restore: %s may lack acknowledged writes that are in the "
-                "raft.db beside it. Make sure that its member is stopped, run "
-                "'pawl-salvage --output OUT %s', and restore OUT/backup.db. To "
-                "give up those writes, copy state.db and any state.db-wal to "
-                "another directory, and restore that copy",
-                source, directory);
+    check_log_beside(source);
+    if (target != nullptr) {
+        check_log_beside(target); /* source may be a link with another name */
     }
-    free(wal);
-    free(log);
-    free(directory);
+    free(target);
 }
 
 /* Mark the file as a snapshot that this member has installed. Its configuration

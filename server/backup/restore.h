@@ -16,7 +16,7 @@
  */
 void restore_drop_privileges(struct options *o);
 /* Terminate the process if source is a member's state.db, and the raft.db
- * beside it may have entries that were not applied to it. */
+ * beside it may have entries that were not applied to it, or cannot be read. */
 void restore_check_log(const char *source);
 /*
  * Restore into o->member_dir. The directory must exist and be locked, and must

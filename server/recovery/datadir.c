@@ -164,7 +164,7 @@ static void advise_replacement(struct datadir *d, const struct diagnosis *diag)
         "votes. Keep the data directory. If the others have a quorum, rejoin "
         "with an empty directory, --initial-cluster-state existing, and all "
         "members in --initial-cluster. Otherwise, use --restore-from with a "
-        "backup or this member's state.db",
+        "backup or a copy of this member's state.db",
         diag->text);
 }
 

@@ -173,7 +173,7 @@ static bool read_header(const char *path, struct snapshot_header *h,
     if (stat(path, &st) != 0) {
         return FAIL("%s: cannot open the file: %s", path, strerror(errno));
     }
-    if (!statedb_connect_read_only(path, true, &db) ||
+    if (!sql_open_read_only(path, true, &db) ||
         !sql_first_row(db, query, &stmt)) {
         ok = FAIL("%s: the file is unreadable, or is not a state.db for this "
                   "version of pawl: %s",

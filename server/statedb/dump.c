@@ -18,28 +18,6 @@ struct statedb_dump {
     bool skips_values;
 };
 
-/* Only a URI can mark a file as immutable. Every byte but the slash is escaped,
- * so that SQLite interprets none of them. */
-bool statedb_connect_read_only(const char *path, bool is_copy, sqlite3 **out)
-{
-    sqlite3_str *text = sqlite3_str_new(nullptr);
-    char *uri;
-    int code;
-
-    sqlite3_str_appendall(text, path[0] == '/' ? "file://" : "file:");
-    for (; *path != '\0'; path++) {
-        sqlite3_str_appendf(text, *path == '/' ? "/" : "%%%02X",
-                            (unsigned char)*path);
-    }
-    sqlite3_str_appendall(text, is_copy ? "?immutable=1" : "");
-    uri = sqlite3_str_finish(text);
-    code = sqlite3_open_v2(
-        uri, out, SQLITE_OPEN_READONLY | SQLITE_OPEN_URI | SQLITE_OPEN_NOMUTEX,
-        nullptr);
-    sqlite3_free(uri);
-    return code == SQLITE_OK;
-}
-
 static enum statedb_status quick_check(sqlite3 *db, const char *path,
                                        char *error, size_t error_size)
 {
@@ -64,7 +42,7 @@ enum statedb_status statedb_verify_file(const char *path, char *error,
     enum statedb_status st = STATEDB_IO;
     sqlite3 *db;
 
-    if (!statedb_connect_read_only(path, true, &db)) {
+    if (!sql_open_read_only(path, true, &db)) {
         (void)snprintf(error, error_size, "%s: cannot open the file: %s", path,
                        sqlite3_errmsg(db));
     } else if ((st = quick_check(db, path, error, error_size)) == STATEDB_OK) {
@@ -114,20 +92,6 @@ static enum statedb_status begin(struct statedb *db, struct changeset *state)
     return st;
 }
 
-/* SQLite creates a missing WAL even to read a file, which fails in a directory
- * that this user cannot write to. Such a file is complete without a WAL. */
-static bool cannot_create_wal(const char *path)
-{
-    sqlite3 *db;
-    bool is_rejected =
-        statedb_connect_read_only(path, false, &db) &&
-        !sql_execute(db, "PRAGMA user_version") &&
-        sqlite3_extended_errcode(db) == SQLITE_READONLY_DIRECTORY;
-
-    (void)sqlite3_close(db); /* nothing was written */
-    return is_rejected;
-}
-
 enum statedb_status statedb_dump_open(const char *path, bool is_copy,
                                       struct statedb_dump **out,
                                       struct changeset *state)
@@ -137,8 +101,7 @@ enum statedb_status statedb_dump_open(const char *path, bool is_copy,
     db->path = mem_strdup(path);
     *out = mem_alloc(1, sizeof(**out));
     (*out)->db = db;
-    is_copy = is_copy || cannot_create_wal(path);
-    if (!statedb_connect_read_only(path, is_copy, &db->writer) ||
+    if (!sql_open_read_only(path, is_copy, &db->writer) ||
         !sql_execute(db->writer, "BEGIN")) {
         return statedb_fail(db, "open the database");
     }

@@ -51,11 +51,4 @@ const char *statedb_dump_error(const struct statedb_dump *d);
 enum statedb_status statedb_verify_file(const char *path, char *error,
                                         size_t error_size);
 
-/*
- * Open a connection for the caller's own queries. is_copy is as for
- * statedb_dump_open(). Close *out even if the result is false.
- */
-bool statedb_connect_read_only(const char *path, bool is_copy,
-                               struct sqlite3 **out);
-
 #endif

@@ -3,8 +3,71 @@
  */
 #include "raft/store/sql/sql.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <unistd.h>
+
+/* ---- connections --------------------------------------------------------- */
+
+/* Only a URI can have parameters. Every byte of the path but the slash is
+ * escaped, so that SQLite interprets none of them. */
+static bool open_uri(const char *path, const char *parameters, sqlite3 **out)
+{
+    sqlite3_str *text = sqlite3_str_new(nullptr);
+    char *uri;
+    int code;
+
+    sqlite3_str_appendall(text, path[0] == '/' ? "file://" : "file:");
+    for (; *path != '\0'; path++) {
+        sqlite3_str_appendf(text, *path == '/' ? "/" : "%%%02X",
+                            (unsigned char)*path);
+    }
+    sqlite3_str_appendall(text, parameters);
+    uri = sqlite3_str_finish(text);
+    code = sqlite3_open_v2(
+        uri, out, SQLITE_OPEN_READONLY | SQLITE_OPEN_URI | SQLITE_OPEN_NOMUTEX,
+        nullptr);
+    sqlite3_free(uri);
+    return code == SQLITE_OK;
+}
+
+/* SQLite creates a missing WAL and its index (-shm) even to read a file. If it
+ * cannot, no writer has the file open: a writer has both files, or a lock. */
+static bool cannot_create_files(const char *path, bool *has_wal)
+{
+    sqlite3 *db;
+    bool cannot = open_uri(path, "", &db) &&
+                  sqlite3_busy_timeout(db, 0) == SQLITE_OK &&
+                  !sql_execute(db, "PRAGMA user_version") &&
+                  ((sqlite3_errcode(db) & 0xff) == SQLITE_CANTOPEN ||
+                   (sqlite3_errcode(db) & 0xff) == SQLITE_READONLY);
+
+    *has_wal =
+        cannot && (access(sqlite3_filename_wal(sqlite3_db_filename(db, "main")),
+                          F_OK) == 0 ||
+                   errno != ENOENT);
+    (void)sqlite3_close(db); /* nothing was written */
+    return cannot;
+}
+
+bool sql_open_read_only(const char *path, bool is_copy, sqlite3 **out)
+{
+    bool has_wal = false;
+
+    if (!is_copy && !cannot_create_files(path, &has_wal)) {
+        return open_uri(path, "", out);
+    }
+    if (!has_wal) {
+        return open_uri(path, "?immutable=1", out);
+    }
+    /* The exclusive mode keeps the index in memory. A read-only descriptor
+     * cannot take its lock, so this uses the VFS that takes none. */
+    return open_uri(path, "?vfs=unix-none", out) &&
+           sqlite3_db_config(*out, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1,
+                             nullptr) == SQLITE_OK &&
+           sql_execute(*out, "PRAGMA locking_mode=EXCLUSIVE");
+}
 
 /* ---- prepared statements ------------------------------------------------- */
 

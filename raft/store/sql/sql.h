@@ -11,6 +11,15 @@
 
 #include <sqlite3.h>
 
+/* ---- connections --------------------------------------------------------- */
+
+/*
+ * Open a database with its WAL for reading, also in a directory that cannot be
+ * written. With is_copy, the file never changes and has no WAL; it may be
+ * unlinked after this call. Close *out even if the result is false.
+ */
+bool sql_open_read_only(const char *path, bool is_copy, sqlite3 **out);
+
 /* ---- prepared statements ------------------------------------------------- */
 
 /* The caller finalizes *stmt; it is NULL after a failure. */

@@ -125,6 +125,33 @@ static void tamper(const char *sql)
 
 /* ---- writing and reading back -------------------------------------------- */
 
+/* Entries 1 to 4 share a row. Only the last one has no data. */
+TEST(entry_with_data_is_found_in_the_middle_of_a_row)
+{
+    struct raft_entry entries[4];
+    const struct raft_store_batch batch = {
+        .entries = entries,
+        .n_entries = 4,
+        .hard_state = &(struct raft_hard_state){.term = 1}};
+
+    for (size_t i = 0; i < 4; i++) {
+        entries[i] = (struct raft_entry){.index = i + 1,
+                                         .term = 1,
+                                         .type = RAFT_ENTRY_COMMAND,
+                                         .size = i < 3,
+                                         .data = (const uint8_t *)"x"};
+    }
+    ck_assert(!raft_store_has_no_data_after(path, 4)); /* it is missing */
+    open_ok();
+    ck_assert_int_eq(raft_store_write(store, &batch, 1), RAFT_STORE_OK);
+    ck_assert(!raft_store_has_no_data_after(path, 4)); /* it is locked */
+    close_store();
+    for (raft_index i = 0; i <= 5; i++) {
+        ck_assert(raft_store_has_no_data_after(path, i) == (i >= 3));
+    }
+    remove_file("-shm");
+}
+
 TEST(new_store_is_recognized)
 {
     struct raft_hard_state hard_state = {1, 0, 0};
