@@ -93,7 +93,7 @@ CLIENT_SRC := $(filter-out client/ctl/%,$(call sources,client,c))
 # libpawl does not need HTTP/1, JSON, etcd's snapshot format, or the RPC server, which uses zlib.
 RPC_SERVER_SRC := $(patsubst %,proto/rpc/%.c,admission clients http methods request response server share)
 LIBPAWL_SRC := $(CLIENT_SRC) \
-	$(filter-out proto/h2/http1.c proto/json/% proto/etcdfile/% $(RPC_SERVER_SRC),$(PROTO_SRC))
+	$(filter-out proto/h2/http1.c proto/json/% proto/etcdfile/% proto/datadir/% $(RPC_SERVER_SRC),$(PROTO_SRC))
 objects = $(patsubst %.c,$(B)/%.o,$(1))
 
 RAFT_A := $(B)/libraft.a

@@ -18,9 +18,9 @@
 #include <unistd.h>
 
 #include "proto/base/base.h"
+#include "proto/datadir/pathwalk.h"
 #include "server/base/files.h"
 #include "server/base/logger.h"
-#include "server/base/pathwalk.h"
 
 #define NO_GROUP 65534
 

@@ -12,7 +12,7 @@
 #include <time.h>
 
 #include "proto/base/portable.h"
-#include "proto/etcdfile/restoremark.h"
+#include "proto/datadir/restoremark.h"
 #include "server/audit/audit.h"
 #include "server/base/lockwait.h"
 #include "server/base/logger.h"

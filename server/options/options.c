@@ -11,7 +11,7 @@
 
 #include "proto/base/distance.h"
 #include "proto/base/text.h"
-#include "proto/etcdfile/restoremark.h"
+#include "proto/datadir/restoremark.h"
 #include "server/base/files.h"
 #include "server/base/version.h"
 #include "server/options/configfile.h"

@@ -11,6 +11,7 @@
 #include "proto/base/duration.h"
 #include "proto/base/text.h"
 #include "proto/base/url.h"
+#include "proto/datadir/restoremark.h"
 #include "server/base/files.h"
 #include "server/base/utf8.h"
 #include "server/login/passwords.h"
@@ -458,9 +459,7 @@ static bool check_data_dir(const struct options *o)
     if (files_exist(o->member_dir)) {
         return true;
     }
-    if (strchr("\"'~$ ", path[0]) != nullptr ||
-        text_begins_with(path, "file:") ||
-        strchr(" \t\r\n", path[strlen(path) - 1]) != nullptr) {
+    if (!restoremark_is_plain_path(path)) {
         return report_bad(
             "data-dir", path,
             "expected a plain path, without quotes or white space around it, "

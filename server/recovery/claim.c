@@ -18,7 +18,7 @@
 #include <unistd.h>
 
 #include "proto/base/base.h"
-#include "proto/etcdfile/restoremark.h"
+#include "proto/datadir/restoremark.h"
 #include "server/base/files.h"
 #include "server/base/logger.h"
 #include "server/log/metadata.h"

@@ -15,7 +15,7 @@
 
 #include "proto/base/array.h"
 #include "proto/base/text.h"
-#include "proto/etcdfile/restoremark.h"
+#include "proto/datadir/restoremark.h"
 
 /*
  * Returns true if the program contains the name of pawl's peer service. It is
@@ -185,7 +185,8 @@ static const char *find_flag(char *const *argv, const char *flag)
     const char *value = nullptr;
 
     for (; *argv != nullptr; argv++) {
-        if (strcmp(*argv, flag) == 0) {
+        if (strcmp(*argv, flag) == 0 &&
+            !text_begins_with(value_or(argv[1], ""), "--")) {
             value = argv[1];
         } else if (text_begins_with(*argv, flag) &&
                    (*argv)[strlen(flag)] == '=') {
@@ -206,7 +207,9 @@ void ctl_restore_mark_failure(const struct ctl *ctl, char *const *argv)
         mem_printf("%s.%s", value_or(find_flag(argv, "--name"), "default"),
                    ctl->options.as_etcdctl ? "etcd" : "pawl");
 
-    if (is_restore) {
+    /* Without any flag or argument, the command only asks for its usage. */
+    if (is_restore && argv[1] != nullptr && argv[2] != nullptr &&
+        argv[3] != nullptr) {
         restoremark_write(value_or(find_flag(argv, "--data-dir"), usual));
     }
     free(usual);

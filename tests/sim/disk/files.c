@@ -14,7 +14,7 @@
 
 #include <sqlite3.h>
 
-#include "proto/etcdfile/restoremark.h"
+#include "proto/datadir/restoremark.h"
 #include "raft/base.h"
 #include "tests/sim/node/cluster.h"
 #include "tests/sim/system/threads.h"

@@ -6,6 +6,10 @@
  * search tells the truth only up to the first entry of an untrusted user, and
  * should stop there. owner.h uses it to find that user.
  *
+ * Root gives each entry that it creates to the owner of its directory. After a
+ * planted link, and for root after any foreign one, entries are created only in
+ * the directories of that link's owner.
+ *
  * Any thread; the functions block.
  */
 #ifndef PAWL_PATHWALK_H
@@ -43,6 +47,9 @@ bool pathwalk_find(const char *path, bool creates, pathwalk_predicate *matches,
 /* As pathwalk_find() without `creates`, for the first entry with which this
  * user could redirect the path. */
 bool pathwalk_find_user(const char *path, uid_t user, struct path_entry *e);
+/* Create an empty file and its missing parents, whoever owns the path. Errors
+ * are ignored. */
+void pathwalk_create_file(const char *directory, const char *name);
 
 /*
  * Matches an entry that does not belong to the operator: root, the user who has

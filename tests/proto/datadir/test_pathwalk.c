@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "proto/base/base.h"
-#include "server/base/pathwalk.h"
+#include "proto/datadir/pathwalk.h"
 #include "tests/suite.h"
 
 #define OTHER 4242

@@ -11,13 +11,16 @@
 #define RESTORE_MARK "unfinished-restore"
 
 /*
+ * Returns false if the path has what a shell would have removed or expanded. No
+ * member is created in such a directory, so it needs no marker.
+ */
+bool restoremark_is_plain_path(const char *path);
+
+/*
  * Create the marker and its missing parents, unless data_dir has a member's
- * data. Root gives each new entry to the owner of its directory, so that the
- * member's user can retry the restore. After another user's symbolic link, it
- * writes only to directories of that user.
- *
- * Errors are ignored, because the restore reports its own. The function blocks,
- * and must be called before any other thread starts.
+ * data. They get the owners that pathwalk.h describes, so that the member's
+ * user can retry the restore. Errors are ignored, because the restore reports
+ * its own. The function blocks.
  */
 void restoremark_write(const char *data_dir);
 
