@@ -12,7 +12,9 @@
 #include <yaml.h>
 
 #include "proto/base/base.h"
+#include "proto/base/distance.h"
 #include "proto/base/text.h"
+#include "server/options/flags.h"
 #include "server/options/report.h"
 #include "server/options/unknown.h"
 
@@ -29,6 +31,7 @@ struct reader {
     yaml_document_t document;
     configfile_set set;
     void *context;
+    bool *is_used;    /* for each node: it is a flag's value or a section */
     bool has_content; /* an earlier document was not empty */
 };
 
@@ -122,6 +125,79 @@ static const char *prefix_of(const char *key)
     return nullptr;
 }
 
+static bool is_section(const char *parent, const char *key,
+                       const yaml_node_t *node)
+{
+    return parent == nullptr && prefix_of(key) != nullptr &&
+           node->type == YAML_MAPPING_NODE;
+}
+
+static bool *is_used(const struct reader *r, const yaml_node_t *node)
+{
+    return &r->is_used[node - r->document.nodes.start];
+}
+
+/* Set is_used for the nodes that take effect. section is as for read_mapping().
+ */
+static void mark_used(struct reader *r, const char *section,
+                      const yaml_node_t *mapping)
+{
+    for (const yaml_node_pair_t *pair = mapping->data.mapping.pairs.start;
+         pair < mapping->data.mapping.pairs.top; pair++) {
+        yaml_node_t *key = yaml_document_get_node(&r->document, pair->key);
+        yaml_node_t *node = yaml_document_get_node(&r->document, pair->value);
+        const char *text = key->type == YAML_SCALAR_NODE ? text_of(key) : "";
+        char *name =
+            name_of(section != nullptr ? prefix_of(section) : "", text);
+
+        if (is_section(section, text, node)) {
+            *is_used(r, node) = true;
+            mark_used(r, text, node);
+        } else if (flags_is_known(name)) {
+            *is_used(r, node) = true;
+            for (const yaml_node_item_t *item = node->data.sequence.items.start;
+                 node->type == YAML_SEQUENCE_NODE &&
+                 item < node->data.sequence.items.top;
+                 item++) {
+                r->is_used[*item - 1] = true; /* ids count from 1 */
+            }
+        }
+        free(name);
+    }
+}
+
+/* By a convention of Docker Compose, "x-" marks a key that is not a setting. */
+static bool resembles(const char *key, const char *setting)
+{
+    return !text_begins_with(key, "x-") && edit_distance(key, setting) <= 2;
+}
+
+/*
+ * Does this pair only define an anchor that takes effect elsewhere? The node of
+ * an alias is that of its anchor, and so comes before the key. A misspelled or
+ * misplaced section was meant to have an effect of its own.
+ */
+static bool is_definition(struct reader *r, const char *key,
+                          const yaml_node_pair_t *pair)
+{
+    for (size_t i = 0; i < ARRAY_LENGTH(sections); i++) {
+        if (resembles(key, sections[i][0])) {
+            return false;
+        }
+    }
+    return pair->value > pair->key && r->is_used[pair->value - 1];
+}
+
+static bool resembles_flag(const char *name)
+{
+    for (size_t i = 0; flags_at(i) != nullptr; i++) {
+        if (resembles(name, flags_at(i)->name)) {
+            return true;
+        }
+    }
+    return flags_is_known(name);
+}
+
 /*
  * Reject a security setting anywhere within parent, whose content is not read.
  * Positions find the nested mappings, because aliases can form a cycle.
@@ -132,13 +208,16 @@ static bool check_unread(struct reader *r, const yaml_node_t *parent)
          m < r->document.nodes.top &&
          m->start_mark.index < parent->end_mark.index;
          m++) {
+        if (m->type != YAML_MAPPING_NODE || (m != parent && *is_used(r, m))) {
+            continue;
+        }
         for (const yaml_node_pair_t *pair = m->data.mapping.pairs.start;
-             m->type == YAML_MAPPING_NODE && pair < m->data.mapping.pairs.top;
-             pair++) {
+             pair < m->data.mapping.pairs.top; pair++) {
             yaml_node_t *key = yaml_document_get_node(&r->document, pair->key);
 
             if (key->type == YAML_SCALAR_NODE &&
-                unknown_is_about_security(text_of(key))) {
+                unknown_is_about_security(text_of(key)) &&
+                (*is_used(r, m) || !is_definition(r, text_of(key), pair))) {
                 return bad(r, key,
                            "a security setting below an unknown key has no "
                            "effect: move or remove it");
@@ -149,14 +228,15 @@ static bool check_unread(struct reader *r, const yaml_node_t *parent)
 }
 
 static bool read_value(struct reader *r, const char *section, const char *key,
-                       const yaml_node_t *node)
+                       const yaml_node_pair_t *pair)
 {
+    yaml_node_t *node = yaml_document_get_node(&r->document, pair->value);
     char *name = name_of(section != nullptr ? prefix_of(section) : "", key);
     char *value = node->type == YAML_SCALAR_NODE     ? value_of(node)
                   : node->type == YAML_SEQUENCE_NODE ? join(r, node)
                                                      : nullptr;
     bool ok =
-        (value != nullptr && value[0] == '\0') ||
+        (is_definition(r, name, pair) && !resembles_flag(name)) ||
         (r->set(r->context, section, name, value) && check_unread(r, node));
 
     free(name);
@@ -194,29 +274,48 @@ static bool read_mapping(struct reader *r, const char *section,
                             r->path, key->start_mark.line + 1, text_of(key));
             }
         }
-        if (section == nullptr && prefix_of(text_of(key)) != nullptr &&
-            node->type == YAML_MAPPING_NODE) {
+        if (is_section(section, text_of(key), node)) {
             ok = read_mapping(r, text_of(key), node) && ok;
         } else {
-            ok = read_value(r, section, text_of(key), node) && ok;
+            ok = read_value(r, section, text_of(key), pair) && ok;
         }
     }
     return ok;
 }
 
+static bool is_empty(const yaml_node_t *node)
+{
+    char *value = node->type == YAML_SCALAR_NODE ? value_of(node) : nullptr;
+    bool is_null = value != nullptr && value[0] == '\0';
+
+    free(value);
+    return is_null ||
+           (node->type == YAML_MAPPING_NODE &&
+            node->data.mapping.pairs.start == node->data.mapping.pairs.top);
+}
+
 /* Only one of the documents in a file may have content. */
 static bool read_document(struct reader *r, const yaml_node_t *root)
 {
-    if (root->type == YAML_SCALAR_NODE && root->data.scalar.length == 0) {
+    bool ok;
+
+    if (is_empty(root)) {
         return true;
     }
     if (r->has_content) {
         return bad(r, root, "a second YAML document begins; remove the '---'");
     }
     r->has_content = true;
-    return root->type == YAML_MAPPING_NODE
-               ? read_mapping(r, nullptr, root)
-               : bad(r, root, "expected lines of the form 'FLAG: VALUE'");
+    if (root->type != YAML_MAPPING_NODE) {
+        return bad(r, root, "expected lines of the form 'FLAG: VALUE'");
+    }
+    r->is_used =
+        mem_alloc((size_t)(r->document.nodes.top - r->document.nodes.start),
+                  sizeof(bool));
+    mark_used(r, nullptr, root);
+    ok = read_mapping(r, nullptr, root);
+    free(r->is_used);
+    return ok;
 }
 
 static bool read_documents(struct reader *r, yaml_parser_t *parser)

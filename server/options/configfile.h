@@ -6,7 +6,7 @@
 #define PAWL_CONFIGFILE_H
 
 /*
- * section is the parent key, or NULL. value is never empty; it is NULL for a
+ * section is the parent key, or NULL. value may be empty; it is NULL for a
  * mapping, or for a list with items other than strings. All are borrowed for
  * the call. Return false to report an error.
  */

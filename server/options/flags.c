@@ -9,6 +9,7 @@
 
 #include "proto/base/base.h"
 #include "proto/base/site.h"
+#include "server/options/etcdflags.h"
 #include "server/options/options.h"
 
 #define FLAG(group, field, name, value, default_value, help)                   \
@@ -280,6 +281,11 @@ static const struct flag flags[] = {
 const struct flag *flags_at(size_t i)
 {
     return i < ARRAY_LENGTH(flags) ? &flags[i] : nullptr;
+}
+
+bool flags_is_known(const char *name)
+{
+    return flags_find(name) != nullptr || etcd_flag_find(name) != nullptr;
 }
 
 const struct flag *flags_find(const char *name)

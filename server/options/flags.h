@@ -40,6 +40,8 @@ const struct flag *flags_at(size_t i);
  * ignored, because some etcd flags had it before 3.6.
  */
 const struct flag *flags_find(const char *name);
+/* Is this a flag of pawld, or one of etcd's (etcdflags.h)? */
+bool flags_is_known(const char *name);
 
 /* Print the text of --help to standard output. scripts/reference generates the
  * man page and docs/reference/pawld.md from it. */

@@ -64,11 +64,6 @@ static bool take_etcd_flag(const struct etcd_flag *f, const char *name,
     return true;
 }
 
-static bool is_known(const char *name)
-{
-    return flags_find(name) != nullptr || etcd_flag_find(name) != nullptr;
-}
-
 static const char *nearer(const char *name, const char *a, const char *b)
 {
     return edit_distance(name, b) < edit_distance(name, a) ? b : a;
@@ -114,6 +109,12 @@ static bool has_password(const char *value)
         }
     }
     return false;
+}
+
+/* Call this for a variable or a key of the file that has an empty value. */
+static void take_empty(struct options *o, const char *name)
+{
+    o->is_restore |= strcmp(name, "restore-from") == 0;
 }
 
 /* Set a flag from any source; the last value counts. */
@@ -216,11 +217,13 @@ static bool read_environment(struct options *o, const char *prefix)
         char *name = flag_of_variable(*v, prefix);
 
         if (name != nullptr && value != nullptr && value[1] != '\0') {
-            if (is_known(name)) {
+            if (flags_is_known(name)) {
                 ok = take(o, name, value + 1) && ok;
             } else if (!unknown_is_kubernetes_variable(name, value + 1)) {
                 ok = report_variable(*v, prefix, name) && ok;
             }
+        } else if (name != nullptr) {
+            take_empty(o, name);
         }
         free(name);
     }
@@ -259,9 +262,32 @@ static void print_version(const char *program)
     }
 }
 
+/* Returns the name in -NAME, --NAME or --NAME=VALUE, for the caller to free, or
+ * NULL for another word. */
+static char *name_in(const char *word)
+{
+    size_t dashes = strspn(word, "-");
+
+    return dashes == 0 || dashes > 2 || word[dashes] == '\0'
+               ? nullptr
+               : mem_printf("%.*s", (int)strcspn(word + dashes, "="),
+                            word + dashes);
+}
+
+static bool is_flag(const char *word)
+{
+    char *name = name_in(word);
+    bool is_one = name != nullptr && flags_is_known(name);
+
+    free(name);
+    return is_one;
+}
+
 /*
  * Read argv as Go's flag package does: -name or --name, with the value after
- * '=' or in the next argument. A switch takes a value only after '='.
+ * '=' or in the next argument. A switch takes a value only after '='. Unlike in
+ * Go, the next argument is not a value if it is a flag, which happens if a
+ * script's variable is unset.
  */
 static enum options_result read_flags(struct options *o, int argc, char **argv)
 {
@@ -270,7 +296,6 @@ static enum options_result read_flags(struct options *o, int argc, char **argv)
 
     for (int i = first; i < argc; i++) {
         const char *text = argv[i];
-        size_t dashes = strspn(text, "-");
         const char *equals = strchr(text, '=');
         const char *value = equals != nullptr ? equals + 1 : nullptr;
         char *name;
@@ -279,7 +304,8 @@ static enum options_result read_flags(struct options *o, int argc, char **argv)
         if (strcmp(text, "--") == 0 && i == argc - 1) {
             break;
         }
-        if (dashes == 0 || dashes > 2 || text[dashes] == '\0') {
+        name = name_in(text);
+        if (name == nullptr) {
             report_line(LOG_ERROR,
                         "unexpected argument '%s'; flags begin with -- (see "
                         "'pawld --help')",
@@ -287,8 +313,6 @@ static enum options_result read_flags(struct options *o, int argc, char **argv)
             result = OPTIONS_BAD;
             continue;
         }
-        name =
-            mem_printf("%.*s", (int)strcspn(text + dashes, "="), text + dashes);
         if (strcmp(name, "help") == 0 || strcmp(name, "h") == 0) {
             free(name);
             flags_print_help();
@@ -301,7 +325,7 @@ static enum options_result read_flags(struct options *o, int argc, char **argv)
         }
         if (value == nullptr && is_switch(name)) {
             value = "true";
-        } else if (value == nullptr && i + 1 < argc) {
+        } else if (value == nullptr && i + 1 < argc && !is_flag(argv[i + 1])) {
             value = argv[++i];
         }
         /* Without its file, a restore would become the start of a member. */
@@ -309,7 +333,7 @@ static enum options_result read_flags(struct options *o, int argc, char **argv)
             o->is_restore = true;
             value = value != nullptr && value[0] != '\0' ? value : nullptr;
         }
-        if (!is_known(name)) {
+        if (!flags_is_known(name)) {
             ok = report_unknown_flag(name);
         } else if (value == nullptr) {
             ok = report_bad(name, "", "requires a value");
@@ -427,7 +451,11 @@ static bool take_key(void *context, const char *section, const char *name,
     char *text;
     bool ok;
 
-    if (!is_known(name)) {
+    if (value != nullptr && value[0] == '\0') {
+        take_empty(context, name);
+        return true;
+    }
+    if (!flags_is_known(name)) {
         text = mem_printf("the key %s in --config-file", name);
         ok = report_unknown(
             text, nearest_flag(name),
@@ -523,6 +551,20 @@ static bool choose_log_format(const struct options *o)
            report_bad("log-format", format, "expected text or json");
 }
 
+/* An empty variable or key for --restore-from may be a script's mistake, or a
+ * blank in a template. Only a member with data is safe in both cases. */
+static bool check_empty_restore(struct options *o)
+{
+    char *state = mem_printf("%s/state.db", o->member_dir);
+
+    o->is_restore &= o->restore_from != nullptr || !files_exist(state);
+    free(state);
+    return !o->is_restore || o->restore_from != nullptr ||
+           report_bad("restore-from", "",
+                      "requires a value; to start without a backup, remove the "
+                      "variable or the key");
+}
+
 enum options_result options_parse(struct options *o, int argc, char **argv)
 {
     enum options_result result;
@@ -543,7 +585,8 @@ enum options_result options_parse(struct options *o, int argc, char **argv)
         !choose_default_data_dir(o)) {
         return OPTIONS_BAD;
     }
-    return values_parse(o) && images_check_volumes(o, !has_data_dir)
+    return check_empty_restore(o) && values_parse(o) &&
+                   images_check_volumes(o, !has_data_dir)
                ? OPTIONS_RUN
                : OPTIONS_BAD;
 }

@@ -14,6 +14,16 @@ bool unknown_is_close(const char *name, const char *flag)
     return edit_distance(name, flag) <= strlen(flag) / 3;
 }
 
+/* Does text begin with an everyday word, such as "author" and not "authority"?
+ */
+static bool is_other_word(const char *text)
+{
+    return fnmatch("author", text, FNM_CASEFOLD) == 0 ||
+           fnmatch("author[!i]*", text, FNM_CASEFOLD) == 0 ||
+           fnmatch("certain*", text, FNM_CASEFOLD) == 0 ||
+           fnmatch("secretar[iy]*", text, FNM_CASEFOLD) == 0;
+}
+
 bool unknown_is_about_security(const char *name)
 {
     static const char *const words[] = {
@@ -22,8 +32,11 @@ bool unknown_is_about_security(const char *name)
         "ssl",   "transport-", "tls",      "whitelist"};
 
     for (size_t i = 0; i < ARRAY_LENGTH(words); i++) {
-        if (strcasestr(name, words[i]) != nullptr) {
-            return true;
+        for (const char *c = name; (c = strcasestr(c, words[i])) != nullptr;
+             c++) {
+            if (!is_other_word(c)) {
+                return true;
+            }
         }
     }
     return false;

@@ -42,6 +42,10 @@ done <<'END'
 pawld --data-dir DIR --restore-from missing
 pawld --data-dir DIR --restore-from ''
 pawld --data-dir DIR --restore-from
+pawld --restore-from --data-dir DIR
+pawld --no-such-flag --restore-from backup --data-dir DIR
+pawld --name --restore-from backup --data-dir DIR
+pawlctl snapshot restore backup --name --data-dir DIR
 pawld --no-such-flag=1 --restore-from backup --data-dir DIR
 pawld --restore-from backup --data-dir DIR --initial-cluster other=http://localhost:1
 env PAWL_RESTORE_FROM=missing pawld --data-dir DIR
@@ -54,7 +58,20 @@ env PATH= alone/etcdutl snapshot restore backup --data-dir DIR
 END
 quietly pawlctl put snapshot restore --no-such-flag
 quietly pawlctl snapshot restore --help
+quietly pawlctl snapshot restore
 check "other commands leave no marker" test ! -e default.pawl
+for restore in 'pawld --restore-from' 'pawlctl snapshot restore'; do
+    # shellcheck disable=SC2086 # word splitting is intended
+    check "$restore rejects an unexpanded ~" exits_with 2 'plain path' $restore backup --data-dir=~/x
+    check "it creates no such directory" test ! -e ./~
+done
+check "pawl-salvage takes no flag as its output" \
+    exits_with 2 'missing value: --output' pawl-salvage --output --accept-loss one.data
+check "an empty variable starts no empty member" \
+    exits_with 2 'requires a value' bounded env PAWL_RESTORE_FROM= "${service[@]}" --data-dir home/blank
+check "nor does the next command" does_not_start home/blank
+PAWL_RESTORE_FROM='' check "a member with data ignores that variable" serves one.data saved
+member_stop "$dir" one TERM
 quietly alone/etcdutl snapshot restore --name one
 check "the default directory is protected too" exits_with 1 'one.etcd has failed' bounded pawld --name one \
     --listen-client-urls "http://$PAWLCTL_ENDPOINTS" --listen-peer-urls "${own[3]}"
@@ -93,15 +110,42 @@ check "an empty sticky volume is accepted" quietly pawld --data-dir sticky-empty
 restore() { rm -rf restored && pawld "${own[@]}" --data-dir restored --restore-from "$1"; }
 check "the state.db of a stopped member is restored" quietly restore one.data/member/state.db
 cp -a one.data stopped
+# A disk snapshot is often mounted read-only, where SQLite cannot create its -wal and -shm files.
+restore_read_only() { # DATA-DIR
+    rm -rf restored
+    # shellcheck disable=SC2016 # the inner shell expands them
+    unshare --mount sh -c 'mount --bind -o ro "$0" "$0" && exec "$@"' "$1" \
+        pawld "${own[@]}" --data-dir restored --restore-from "$1/member/state.db"
+}
+rm -f stopped/member/*.db-{wal,shm}
+check "also from a read-only mount" quietly restore_read_only stopped
 serves one.data saved
 quietly ctl put key latest
 check "that of a running member is not" until_true exits_with 1 pawl-salvage restore one.data/member/state.db
-member_stop "$dir" one TERM
+check "also on a read-only mount" exits_with 1 pawl-salvage restore_read_only one.data
+has_applied_all() {
+    prints_exactly "$(ctl endpoint status -w json | jq '.[0].Status.raftIndex')" \
+        sqlite3 -readonly one.data/member/state.db 'SELECT applied_index FROM state'
+}
+until_true has_applied_all
+member_stop "$dir" one
+rm one.data/member/*.db-shm
+check "a killed member has left writes in its WAL" test -s one.data/member/state.db-wal
+check "they are read on a read-only mount, without the WAL's index" quietly restore_read_only one.data
+check "and are restored" serves restored latest
+member_stop "$dir" one
 cp -a one.data crashed
+rm crashed/member/state.db-wal
 cp stopped/member/state.db crashed/member
 check "nor is one that lacks writes of its log" exits_with 1 pawl-salvage restore crashed/member/state.db
 check "also in the working directory" exits_with 1 pawl-salvage \
     env -C crashed/member pawld --data-dir "$dir/restored" --restore-from state.db
+check "also on a read-only mount" exits_with 1 pawl-salvage restore_read_only crashed
+ln -s crashed/member/state.db other-name
+check "also through a link" exits_with 1 pawl-salvage restore other-name
+chmod 700 crashed
+check "also if only root can read the directory" fails quietly \
+    setpriv --bounding-set -dac_read_search pawld --restore-from crashed/member/state.db --data-dir "$dir/home/unread"
 quietly pawl-salvage --output salvaged crashed/member/.
 restore salvaged/backup.db 2>/dev/null
 check "the advice of the error recovers them" serves restored latest
@@ -109,7 +153,7 @@ member_stop "$dir" one
 cp crashed/member/state.db .
 check "a copy elsewhere gives them up" quietly restore state.db
 echo corrupt >stopped/member/raft.db
-check "a corrupt log does not matter after a clean stop" quietly restore stopped/member/state.db
+check "a log that cannot be read may have later writes" exits_with 1 pawl-salvage restore stopped/member/state.db
 
 # ---- the history after --force-new-cluster ---------------------------------------------
 cp -a one.data full

@@ -6,6 +6,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "server/options/flags.h"
 #include "server/options/options.h"
 #include "tests/suite.h"
 
@@ -714,6 +715,23 @@ static const char *const bad_files[] = {
     "name: a\n---\n---\n'",
     "server:\n  Trusted-CA-File: a\n",
     "server: [{a: {b: c, client-cert-auth: true}}]\n",
+    "meta: {authority: a}\n",
+    "meta: {author: a, author-cert: b}\n",
+    "name: a\n---\n{name: b}\n",
+    /* These anchors and aliases have no effect where they were meant to. */
+    "common: &a {auto-tls: false}\n",
+    "common: &a {auto-tls: false}\nother: *a\n",
+    "client-transport-security: &a {auto-tls: false}\npeer: *a\n",
+    "auto-tls: &a false\nrequire-tls: *a\n",
+    "auto-tls: &a false\npeer: {auto-tls: *a}\n",
+    "client-cert-auht: &a false\npeer-client-cert-auth: *a\n",
+    "client-transport-securty: &a {auto-tls: false}\n"
+    "peer-transport-security: *a\n",
+    "a: {client-transport-security: &a {}}\npeer-transport-security: *a\n",
+    "a: {b: &a {auto-tls: false}, c: {cert-file: d}}\n"
+    "peer-transport-security: *a\n",
+    "tls: &a {verify: true}\npeer-transport-security: *a\n",
+    "restore-from:\n",
     "quota-backend-bytes: 15e-1\n",
     "quota-backend-bytes: 1e99\n",
 };
@@ -728,6 +746,10 @@ static const struct {
      "key a", OPTIONS_RUN},
     {"peer-transport-security: {peer-client-cert-auth: false}\n", "",
      OPTIONS_RUN},
+    {"name: a\n---\n~\n---\n{}\n---\nnull\n", "", OPTIONS_RUN},
+    {"author: a\nmeta: {Author: a, authors: b, secretary: c, certainty: d}\n",
+     "key meta", OPTIONS_RUN},
+    {"require-tls:\nname: ''\n", "", OPTIONS_RUN},
     {"name: a\nName: b\n", "line 2: Name is repeated", OPTIONS_RUN},
     {"name: a\n# caf\xe9 au lait\n", "byte 14", OPTIONS_BAD},
     {"log-level: \"info\\r\"\n", "'info\\x0d'", OPTIONS_BAD},
@@ -740,6 +762,60 @@ TEST(a_configuration_file_works_or_the_message_names_the_cause,
 
     ck_assert_int_eq(parse_file(&o, files[_i].text), files[_i].result);
     ck_assert_msg(strstr(printed, files[_i].printed) != nullptr, "%s", printed);
+    options_release(&o);
+}
+
+static const char *const anchors[] = {
+    "common: &a {cert-file: c, key-file: k}\npeer-transport-security: *a\n",
+    "tls: &a {cert-file: c, key-file: k}\npeer-transport-security: *a\n",
+    "all: {tls: &a {cert-file: c, key-file: k}}\npeer-transport-security: *a\n",
+    "all: {cert-file: &a c}\npeer-cert-file: *a\npeer-key-file: k\n",
+    "x-cert-file: &a c\npeer-transport-security: {cert-file: *a, key-file: "
+    "k}\n",
+    "our-cert: &a c\npeer-cert-file: [*a]\npeer-key-file: k\n",
+    "peer-cert-file: &a c\nname: *a\npeer-key-file: k\n",
+};
+
+TEST(setting_behind_an_anchor_takes_effect, .runs = ARRAY_LENGTH(anchors))
+{
+    struct options o;
+
+    ck_assert_msg(parse_file(&o, anchors[_i]) == OPTIONS_RUN, "%s", printed);
+    ck_assert_str_eq(o.peer_cert_file, "c");
+    options_release(&o);
+}
+
+/* With an unset variable, a script's command lacks the value. */
+TEST(no_flag_takes_the_next_flag_as_its_value)
+{
+    for (size_t i = 0; flags_at(i) != nullptr; i++) {
+        char *flag = mem_printf("--%s", flags_at(i)->name);
+        struct options o;
+
+        if (flags_at(i)->value != nullptr) {
+            ck_assert_int_eq(
+                PARSE(&o, flag, i % 2 ? "--data-dir" : "-data-dir", "d", ),
+                OPTIONS_BAD);
+            ck_assert_msg(strstr(printed, "requires a value"), "%s", printed);
+            ck_assert_str_eq(o.data_dir, "d");
+            options_release(&o);
+        }
+        free(flag);
+    }
+}
+
+TEST(value_may_begin_with_a_dash)
+{
+    struct options o;
+
+    ck_assert_int_eq(PARSE(&o, "--restore-from", "-", "--name", "-1",
+                           "--initial-cluster-token", "--a",
+                           "--data-dir=--name", ),
+                     OPTIONS_RUN);
+    ck_assert_str_eq(o.restore_from, "-");
+    ck_assert_str_eq(o.name, "-1");
+    ck_assert_str_eq(o.initial_cluster_token, "--a");
+    ck_assert_str_eq(o.data_dir, "--name");
     options_release(&o);
 }
 
