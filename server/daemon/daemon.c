@@ -459,6 +459,8 @@ static void build_service(struct daemon *d)
                   .peers = d->peers,
                   .snapshots = d->snapshots,
                   .ports = d->config.ports,
+                  .bootstraps_alone = o->n_initial_members == 1 &&
+                                      !o->join_existing && !o->waits_for_init,
                   .foreign_server = s->identify.foreign_server,
                   .foreign_peer = d->splitbrain.foreign_peer},
     };

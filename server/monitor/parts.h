@@ -27,6 +27,7 @@ struct member_parts {
      * may be NULL.
      */
     const char *foreign_server, *foreign_peer;
+    bool bootstraps_alone; /* as in StatsResponse */
 };
 
 #endif

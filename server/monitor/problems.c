@@ -217,6 +217,13 @@ static void check_other_clusters(struct health_check *c, raft_id id,
             "separate, correct the flag. If not, see "
             "docs/recover/split-brain.md.");
     }
+    if (reported->bootstraps_alone && c->n > 1) {
+        add(c, SEVERITY(NOTE), "flags", id,
+            TEXT("--initial-cluster on %s lists no other member",
+                 name_of(c, id)),
+            "If that member loses its data, it creates a new, empty cluster. "
+            "Add the other members to the flag, and restart it.");
+    }
     if (reported->foreign_peer[0] != '\0') {
         add(c, SEVERITY(WARNING), "split-brain", id,
             TEXT("%s is rejecting connections from a different cluster: %s",

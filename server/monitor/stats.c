@@ -365,6 +365,7 @@ static void add_condition(const struct member_stats *stats, struct arena *arena,
     response->admits_any_client = ports->admits_any_client;
     response->has_clear_text = ports->has_clear_text;
     response->admits_any_peer = ports->admits_any_peer;
+    response->bootstraps_alone = s->parts->bootstraps_alone;
     if (s->parts->foreign_server != nullptr) {
         response->foreign_server = (char *)(uintptr_t)s->parts->foreign_server;
     }

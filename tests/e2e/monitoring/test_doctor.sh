@@ -92,6 +92,16 @@ finds_only 0 ''
 check "the text for people" \
     until_true prints_line '^The cluster is healthy: 0 errors, 0 warnings.$' pawlctl doctor
 
+# ---- a member that would start a new cluster without its data --------------------
+own=--initial-cluster=$(cut -d, -f1 "$dir/members")
+restart_only_with n1 "$own"
+finds note flags 'on n1 lists no other member'
+for state in existing wait; do
+    restart_only_with n1 "$own" "--initial-cluster-state=$state"
+    fixes "the state '$state'" flags
+done
+restart_only_with n1
+
 # ---- versions, clocks and backups ----------------------------------------------
 other=$(tr 0-9 9 <VERSION)
 # The pattern skips symbol versions, such as LIBPROTOBUF_C_1.0.0.
