@@ -176,7 +176,13 @@ static void force_by_mistake(struct scenario *s)
     s->members &= ~set_of(m);
     s->allows_split_brain = true;
     m->forces = m->is_new = true;
+    /* The flag takes effect only if the member cannot reach the others. */
+    if (scenario_one_in(s, 2)) {
+        net_isolate(&s->cluster->net, m->process->slot);
+    }
     pawld_enable(m);
+    (void)scenario_wait(s, OBSERVATION_US, nullptr);
+    net_heal(&s->cluster->net);
     (void)scenario_wait(s, OBSERVATION_US, nullptr);
     guide_rejoin(s, m, s->members | set_of(m));
     s->allows_split_brain = false;
