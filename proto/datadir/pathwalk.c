@@ -154,6 +154,10 @@ static bool find(struct walk *w, const char *path, size_t end, bool creates)
     if (end == 0) {
         move_to(w, open(path[0] == '/' ? "/" : ".", O_PATH | O_CLOEXEC));
     }
+    if (w->dir < 0) {
+        e->error = errno;
+        return true;
+    }
     while (path[end] != '\0') {
         size_t begin = end + strspn(path + end, "/");
         char name[NAME_MAX + 2] = ".", target[PATH_MAX] = {};
