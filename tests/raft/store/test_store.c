@@ -149,6 +149,8 @@ TEST(entry_with_data_is_found_in_the_middle_of_a_row)
     for (raft_index i = 0; i <= 5; i++) {
         ck_assert(raft_store_has_no_data_after(path, i) == (i >= 3));
     }
+    tamper("DELETE FROM entry");
+    ck_assert(!raft_store_has_no_data_after(path, 3)); /* entry 4 is lost */
     remove_file("-shm");
 }
 

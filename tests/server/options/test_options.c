@@ -725,11 +725,9 @@ static const char *const bad_files[] = {
     "auto-tls: &a false\nrequire-tls: *a\n",
     "auto-tls: &a false\npeer: {auto-tls: *a}\n",
     "client-cert-auht: &a false\npeer-client-cert-auth: *a\n",
-    "client-transport-securty: &a {auto-tls: false}\n"
-    "peer-transport-security: *a\n",
+    "client-transport-securty: &a {}\npeer-transport-security: *a\n",
     "a: {client-transport-security: &a {}}\npeer-transport-security: *a\n",
-    "a: {b: &a {auto-tls: false}, c: {cert-file: d}}\n"
-    "peer-transport-security: *a\n",
+    "a: {b: &a {}, c: {cert-file: d}}\npeer-transport-security: *a\n",
     "tls: &a {verify: true}\npeer-transport-security: *a\n",
     "restore-from:\n",
     "quota-backend-bytes: 15e-1\n",
@@ -770,8 +768,7 @@ static const char *const anchors[] = {
     "tls: &a {cert-file: c, key-file: k}\npeer-transport-security: *a\n",
     "all: {tls: &a {cert-file: c, key-file: k}}\npeer-transport-security: *a\n",
     "all: {cert-file: &a c}\npeer-cert-file: *a\npeer-key-file: k\n",
-    "x-cert-file: &a c\npeer-transport-security: {cert-file: *a, key-file: "
-    "k}\n",
+    "x-cert-file: &a c\npeer-cert-file: *a\npeer-key-file: k\n",
     "our-cert: &a c\npeer-cert-file: [*a]\npeer-key-file: k\n",
     "peer-cert-file: &a c\nname: *a\npeer-key-file: k\n",
 };
