@@ -1,14 +1,12 @@
 /*
  * context.c - certificates, keys and rules, as OpenSSL's SSL_CTX; and their
- * replacement when files change.
+ * replacement when files change. files.c reads the files.
  */
 #include "proto/base/array.h"
 #include "proto/base/text.h"
 #include "proto/tls/internal.h"
-#include "proto/tls/pem.h"
 
 #include <arpa/inet.h>
-#include <errno.h>
 #include <openssl/err.h>
 #include <stdlib.h>
 #include <string.h>
@@ -26,15 +24,12 @@ int64_t tls_seconds_of(const ASN1_TIME *time)
     return ASN1_TIME_to_tm(time, &tm) == 1 ? (int64_t)timegm(&tm) : 0;
 }
 
-/* Adds cert to the list, and returns its expiry. */
-static int64_t record_expiry(struct tls_certificates *found, const X509 *cert)
+struct tls_validity tls_validity_of(const X509 *cert)
 {
-    struct tls_validity v = {.expires =
-                                 tls_seconds_of(X509_get0_notAfter(cert))};
+    int64_t expires = tls_seconds_of(X509_get0_notAfter(cert));
 
-    v.lifetime_s = v.expires - tls_seconds_of(X509_get0_notBefore(cert));
-    ARRAY_APPEND(found->list, found->n, v);
-    return v.expires;
+    return (struct tls_validity){
+        expires, expires - tls_seconds_of(X509_get0_notBefore(cert))};
 }
 
 unsigned long tls_last_error_code(void)
@@ -63,226 +58,31 @@ const char *tls_last_error(void)
     return text != nullptr ? text : "unknown error";
 }
 
-/* Keys with a passphrase are an error; OpenSSL would ask on the terminal. */
-static int no_passphrase(char *out, int size, int writes, void *context)
+bool tls_use_pair(SSL_CTX *ctx, const struct tls_part *pair)
 {
-    (void)out;
-    (void)size;
-    (void)writes;
-    (void)context;
-    return -1;
-}
+    bool ok = pair->certs == nullptr ||
+              SSL_CTX_use_certificate(ctx, sk_X509_value(pair->certs, 0)) == 1;
 
-static bool is_at_end(void)
-{
-    return ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE;
-}
-
-static size_t use_certificate(SSL_CTX *ctx, BIO *pem,
-                              struct tls_certificates *found)
-{
-    X509 *cert = PEM_read_bio_X509(pem, nullptr, no_passphrase, nullptr);
-    bool ok = cert != nullptr && SSL_CTX_use_certificate(ctx, cert) == 1;
-    size_t n = 1;
-
-    if (ok) {
-        record_expiry(found, cert);
+    for (int i = 1; ok && i < sk_X509_num(pair->certs); i++) {
+        ok = SSL_CTX_add1_chain_cert(ctx, sk_X509_value(pair->certs, i)) == 1;
     }
-    X509_free(cert);
-    while (ok && (cert = PEM_read_bio_X509(pem, nullptr, no_passphrase,
-                                           nullptr)) != nullptr) {
-        record_expiry(found, cert);
-        ok = SSL_CTX_add0_chain_cert(ctx, cert) == 1;
-        n++;
-    }
-    return ok && is_at_end() ? n : 0;
+    return ok && (pair->key == nullptr ||
+                  SSL_CTX_use_PrivateKey(ctx, pair->key) == 1);
 }
 
-static size_t use_key(SSL_CTX *ctx, BIO *pem, struct tls_certificates *found)
-{
-    EVP_PKEY *key =
-        PEM_read_bio_PrivateKey(pem, nullptr, no_passphrase, nullptr);
-    const X509 *cert = SSL_CTX_get0_certificate(ctx);
-    /*
-     * Check the key here, because OpenSSL compares it only with a certificate
-     * of the same type.
-     */
-    bool ok = key != nullptr &&
-              (cert == nullptr || X509_check_private_key(cert, key) == 1) &&
-              SSL_CTX_use_PrivateKey(ctx, key) == 1;
-
-    (void)found;
-    EVP_PKEY_free(key);
-    return ok ? 1 : 0;
-}
-
-/* Returns the last certificate of this side's chain, or NULL if it has none. */
-static X509 *end_of_own_chain(SSL_CTX *ctx)
-{
-    STACK_OF(X509) *chain = nullptr;
-
-    SSL_CTX_get0_chain_certs(ctx, &chain);
-    return sk_X509_num(chain) > 0 ? sk_X509_value(chain, sk_X509_num(chain) - 1)
-                                  : SSL_CTX_get0_certificate(ctx);
-}
-
-static size_t use_authorities(SSL_CTX *ctx, BIO *pem,
-                              struct tls_certificates *found)
+/* Adds the CAs and the revocation lists of part. */
+static bool use_trust(SSL_CTX *ctx, const struct tls_part *part)
 {
     X509_STORE *store = SSL_CTX_get_cert_store(ctx);
-    X509 *ca, *own = end_of_own_chain(ctx);
-    /* The latest expiry of any CA, and of one that has issued `own`. */
-    int64_t any_until = 0, issuer_until = 0, until;
-    size_t n = 0;
-
-    while ((ca = PEM_read_bio_X509(pem, nullptr, no_passphrase, nullptr)) !=
-           nullptr) {
-        int64_t expires = record_expiry(found, ca);
-
-        n += X509_STORE_add_cert(store, ca) == 1;
-        any_until = MAX(any_until, expires);
-        if (own != nullptr && X509_check_issued(ca, own) == X509_V_OK) {
-            issuer_until = MAX(issuer_until, expires);
-        }
-        X509_free(ca);
-    }
-    found->loaded = clock_wall_ms() / 1000;
-    until = issuer_until != 0 ? issuer_until : any_until;
-    /* The file is loaded again for a separate client certificate, and both
-     * certificates need their issuers. */
-    if (found->usable_until == 0 || until < found->usable_until) {
-        found->usable_until = until;
-    }
-    return is_at_end() ? n : 0;
-}
-
-static size_t use_revocations(SSL_CTX *ctx, BIO *in,
-                              struct tls_certificates *found)
-{
-    X509_STORE *store = SSL_CTX_get_cert_store(ctx);
-    X509_CRL *list;
-    size_t n = 0;
-
-    (void)found;
-    while ((list = PEM_read_bio_X509_CRL(in, nullptr, no_passphrase,
-                                         nullptr)) != nullptr) {
-        n += X509_STORE_add_crl(store, list) == 1;
-        X509_CRL_free(list);
-    }
-    return is_at_end() ? n : 0;
-}
-
-/* Revocation lists may be in DER, the only format that etcd reads. */
-static bool use_der_revocations(SSL_CTX *ctx, struct slice der)
-{
-    const uint8_t *at = der.data, *end = at + der.size;
-    X509_CRL *list;
     bool ok = true;
 
-    while (ok && at < end) {
-        list = d2i_X509_CRL(nullptr, &at, end - at);
-        ok = list != nullptr &&
-             X509_STORE_add_crl(SSL_CTX_get_cert_store(ctx), list) == 1;
-        X509_CRL_free(list);
-        while (at < end && *at <= ' ') {
-            at++;
-        }
+    for (int i = 0; ok && i < sk_X509_num(part->certs); i++) {
+        ok = X509_STORE_add_cert(store, sk_X509_value(part->certs, i)) == 1;
+    }
+    for (int i = 0; ok && i < sk_X509_CRL_num(part->lists); i++) {
+        ok = X509_STORE_add_crl(store, sk_X509_CRL_value(part->lists, i)) == 1;
     }
     return ok;
-}
-
-/* Loads the blocks of one kind, and returns their number, or 0 on failure. */
-typedef size_t use_blocks(SSL_CTX *ctx, BIO *pem,
-                          struct tls_certificates *found);
-
-/* Returns NULL if use() has loaded all blocks of its kind, or else the cause.
- * A file of CAs may also have their revocation lists. */
-static const char *use_all(SSL_CTX *ctx, struct slice text, use_blocks *use,
-                           struct tls_certificates *found)
-{
-    size_t n,
-        expected = pem_count(text, use == use_key           ? PEM_PRIVATE_KEY
-                                   : use == use_revocations ? PEM_CRL
-                                                            : PEM_CERTIFICATE);
-    BIO *pem;
-
-    if (expected == 0) {
-        return use == use_key           ? "no PEM private key found"
-               : use == use_revocations ? "no revocation list found"
-                                        : "no PEM certificate found";
-    }
-    if (expected == PEM_BINARY && use == use_revocations) {
-        return use_der_revocations(ctx, text)
-                   ? nullptr
-                   : "expected revocation lists, either all in PEM or all in "
-                     "DER";
-    }
-    if (expected == PEM_BINARY) {
-        return "expected PEM text, but found binary data such as DER or UTF-16";
-    }
-    ERR_clear_error();
-    pem = BIO_new_mem_buf(text.data, (int)text.size);
-    n = use(ctx, pem, found);
-    BIO_free(pem);
-    if (n == 0 && use == use_key &&
-        memmem(text.data, text.size, "ENCRYPTED", 9) != nullptr) {
-        return "the private key is encrypted; remove its passphrase with "
-               "'openssl pkey'";
-    }
-    if (n == 0 && !is_at_end()) {
-        return tls_last_error();
-    }
-    if (n >= expected && use == use_authorities &&
-        pem_count(text, PEM_CRL) > 0) {
-        return use_all(ctx, text, use_revocations, found);
-    }
-    return n >= expected ? nullptr
-                         : "a PEM block would be ignored: it is indented or "
-                           "malformed, or is a second private key";
-}
-
-/* Append a file to b. Returns false and sets errno on failure. */
-static bool read_file(const char *file, struct buffer *b)
-{
-    const size_t step = 1 << 16, bytes_max = 1 << 28;
-    FILE *in = fopen(file, "re");
-    int error;
-
-    if (in == nullptr) {
-        return false;
-    }
-    do {
-        buffer_reserve(b, step);
-        b->size += fread(b->data + b->size, 1, step, in);
-        error = ferror(in) ? errno : b->size > bytes_max ? EFBIG : 0;
-    } while (error == 0 && !feof(in));
-    (void)fclose(in); /* it was only read */
-    errno = error;
-    return error == 0;
-}
-
-/* Load text, or the file if text is NULL. Returns false with *error set. */
-static bool use_pem(SSL_CTX *ctx, const char *file, const char *text,
-                    use_blocks *use, struct tls_certificates *found,
-                    char **error)
-{
-    struct buffer b = {};
-    const char *why = nullptr;
-
-    if (text != nullptr) {
-        why = use_all(ctx, slice_of_text(text), use, found);
-    } else if (file != nullptr && !read_file(file, &b)) {
-        why = strerror(errno);
-    } else if (file != nullptr) {
-        why = use_all(ctx, slice_of_buffer(&b), use, found);
-        explicit_bzero(b.data, b.size);
-    }
-    buffer_release(&b);
-    if (why != nullptr) {
-        *error = mem_printf("%s: %s",
-                            file != nullptr ? file : "in-memory PEM data", why);
-    }
-    return why == nullptr;
 }
 
 /*
@@ -511,15 +311,11 @@ static void use_system_authorities(SSL_CTX *ctx)
     }
 }
 
-/*
- * cert and key are indexes into t->files; found has N_FILES items. Returns
- * NULL with *error set on failure.
- */
-static SSL_CTX *load(const struct tls *t, int cert, int key,
-                     struct tls_certificates *found, char **error)
+/* Returns NULL with *error set on failure. */
+static SSL_CTX *new_ctx(const struct tls *t, const struct tls_part *pair,
+                        char **error)
 {
     SSL_CTX *ctx = SSL_CTX_new(TLS_method());
-    const char *const *files = (const char *const *)t->files;
 
     if (ctx == nullptr || t->bio == nullptr) {
         *error = tls_setup_error();
@@ -531,22 +327,64 @@ static SSL_CTX *load(const struct tls *t, int cert, int key,
     tls_set_chain_rules(ctx);
     SSL_CTX_set_min_proto_version(ctx, t->min_version);
     SSL_CTX_set_max_proto_version(ctx, t->max_version);
-    if (!use_suites(ctx, t->cipher_suites, error) ||
-        !use_pem(ctx, files[cert], t->cert, use_certificate, &found[cert],
-                 error) ||
-        !use_pem(ctx, files[key], t->key, use_key, &found[key], error) ||
-        !use_pem(ctx, files[CA_FILE], t->ca, use_authorities, &found[CA_FILE],
-                 error) ||
-        !use_pem(ctx, files[CRL_FILE], nullptr, use_revocations,
-                 &found[CRL_FILE], error)) {
+    if (!use_suites(ctx, t->cipher_suites, error)) {
         SSL_CTX_free(ctx);
         return nullptr;
     }
-    if (t->check == TLS_CHECK_CA && files[CA_FILE] == nullptr &&
-        t->ca == nullptr) {
+    if (!tls_use_pair(ctx, pair) || !use_trust(ctx, &t->parts.authorities) ||
+        !use_trust(ctx, &t->parts.revocations)) {
+        *error = tls_setup_error();
+        SSL_CTX_free(ctx);
+        return nullptr;
+    }
+    if (t->check == TLS_CHECK_CA && t->parts.authorities.certs == nullptr) {
         use_system_authorities(ctx);
     }
     return ctx;
+}
+
+static struct tls_certificates list_validities(const struct tls_part *part)
+{
+    struct tls_certificates c = {};
+
+    for (int i = 0; i < sk_X509_num(part->certs); i++) {
+        struct tls_validity v = tls_validity_of(sk_X509_value(part->certs, i));
+
+        ARRAY_APPEND(c.list, c.n, v);
+    }
+    return c;
+}
+
+/* Returns the latest expiry of a CA that has issued the chain of pair, or of
+ * any CA if none has. */
+static int64_t usable_until(const struct tls_part *authorities,
+                            const struct tls_part *pair)
+{
+    X509 *own = sk_X509_value(pair->certs, sk_X509_num(pair->certs) - 1);
+    int64_t any_until = 0, issuer_until = 0;
+
+    for (int i = 0; i < sk_X509_num(authorities->certs); i++) {
+        X509 *ca = sk_X509_value(authorities->certs, i);
+        int64_t expires = tls_validity_of(ca).expires;
+
+        any_until = MAX(any_until, expires);
+        if (own != nullptr && X509_check_issued(ca, own) == X509_V_OK) {
+            issuer_until = MAX(issuer_until, expires);
+        }
+    }
+    return issuer_until != 0 ? issuer_until : any_until;
+}
+
+static void record_expiry(const struct tls_parts *p, struct contents *c)
+{
+    struct tls_certificates *cas = &c->certificates[CA_FILE];
+
+    c->certificates[CERT_FILE] = list_validities(&p->pair);
+    c->certificates[CLIENT_CERT_FILE] = list_validities(&p->client_pair);
+    *cas = list_validities(&p->authorities);
+    cas->loaded = clock_wall_ms() / 1000;
+    cas->usable_until = MIN(usable_until(&p->authorities, &p->pair),
+                            usable_until(&p->authorities, &p->client_pair));
 }
 
 static void release_contents(struct contents *c)
@@ -559,23 +397,26 @@ static void release_contents(struct contents *c)
     *c = (struct contents){};
 }
 
-/* On failure, returns false with *error set, and *c stays empty. */
-static bool load_all(const struct tls *t, struct contents *c, char **error)
+/* Builds *c from t->parts. On failure, returns false with *error set, and *c
+ * stays empty. */
+static bool build_contents(const struct tls *t, struct contents *c,
+                           char **error)
 {
     bool ok;
 
     ASSERT(c->ctx == nullptr);
-    c->ctx = load(t, CERT_FILE, KEY_FILE, c->certificates, error);
+    c->ctx = new_ctx(t, &t->parts.pair, error);
     ok = c->ctx != nullptr;
     if (ok && t->files[CLIENT_CERT_FILE] != nullptr) {
-        c->client_ctx =
-            load(t, CLIENT_CERT_FILE, CLIENT_KEY_FILE, c->certificates, error);
+        c->client_ctx = new_ctx(t, &t->parts.client_pair, error);
         ok = c->client_ctx != nullptr;
     }
-    if (!ok) {
+    if (ok) {
+        record_expiry(&t->parts, c);
+    } else {
         release_contents(c);
     }
-    ERR_clear_error(); /* even the end of a PEM file leaves an error */
+    ERR_clear_error();
     return ok;
 }
 
@@ -608,71 +449,61 @@ static void get_file_states(const struct tls *t, struct file_state *states)
     }
 }
 
-static void report(struct tls *t, char *error)
+static bool is_same_error(const char *a, const char *b)
 {
-    bool is_known =
-        error != nullptr && t->error != nullptr && strcmp(error, t->error) == 0;
+    return a != nullptr && b != nullptr && strcmp(a, b) == 0;
+}
 
-    free(t->error);
-    t->error = error;
-    if (!is_known && t->on_reload != nullptr) {
-        t->on_reload(t->context, error);
+static void report(const struct tls *t)
+{
+    if (t->on_reload != nullptr) {
+        t->on_reload(t->context, t->error);
     }
 }
 
 /*
- * A revocation must not wait for the other files. The new lists are added to
- * the old ones, because they may be those of a CA that is not in use yet.
- * OpenSSL locks the store, so the owner's thread may be reading it.
- */
-static void add_revocations(struct tls *t, const struct file_state *state)
-{
-    struct file_state *loaded = &t->file_states[CRL_FILE];
-    char *error = nullptr;
-
-    if (memcmp(state, loaded, sizeof(*state)) != 0 &&
-        use_pem(t->used.ctx, t->files[CRL_FILE], nullptr, use_revocations,
-                nullptr, &error)) {
-        memcpy(loaded, state, sizeof(*state));
-        t->has_more_revocations = true;
-    }
-    free(error); /* load_all() reports it once the other files are valid */
-    ERR_clear_error();
-}
-
-/*
- * While the files cannot be used, they are read every time, because a file can
+ * While a file cannot be used, the files are read every time, because one can
  * change twice within the resolution of its modification time.
  */
 void tls_read_files(struct tls *t)
 {
     struct file_state states[N_FILES];
-    char *error = nullptr;
+    char *error, *build_error = nullptr;
+    bool has_changed, is_known;
 
     get_file_states(t, states);
-    if (t->error == nullptr &&
-        memcmp(states, t->file_states, sizeof(states)) == 0) {
+    has_changed = memcmp(states, t->file_states, sizeof(states)) != 0;
+    if (!has_changed && t->error == nullptr) {
         return;
     }
-    if (load_all(t, &t->next, &error)) {
-        memcpy(t->file_states, states, sizeof(states));
-    } else {
-        add_revocations(t, &states[CRL_FILE]);
-        report(t, error);
+    error = tls_read_parts(t, &t->parts);
+    if (has_changed || !is_same_error(error, t->error)) {
+        if (build_contents(t, &t->next, &build_error)) {
+            memcpy(t->file_states, states, sizeof(states));
+        } else {
+            free(error);
+            error = build_error;
+        }
+    }
+    is_known = is_same_error(error, t->error);
+    free(t->error);
+    t->error = error;
+    if (error != nullptr && !is_known) {
+        report(t);
     }
 }
 
 /* Begin to use what tls_read_files() has loaded, if anything. */
 static void use_next(struct tls *t)
 {
-    t->is_new |= t->has_more_revocations;
-    t->has_more_revocations = false;
     if (t->next.ctx != nullptr) {
         release_contents(&t->used);
         t->used = t->next;
         t->next = (struct contents){};
         t->is_new = true;
-        report(t, nullptr);
+        if (t->error == nullptr) {
+            report(t);
+        }
     }
 }
 
@@ -735,7 +566,8 @@ struct tls *tls_context_new(const struct tls_config *config, char **error)
         t->cipher_suites = translate_suites(config->cipher_suites, error);
     }
     if (config->cipher_suites == nullptr || t->cipher_suites != nullptr) {
-        t->is_new = load_all(t, &t->used, error);
+        *error = tls_read_parts(t, &t->parts);
+        t->is_new = *error == nullptr && build_contents(t, &t->used, error);
     }
     if (t->used.ctx == nullptr) {
         tls_context_free(t);
@@ -751,6 +583,10 @@ void tls_context_free(struct tls *t)
     }
     release_contents(&t->used);
     release_contents(&t->next);
+    tls_part_release(&t->parts.pair);
+    tls_part_release(&t->parts.client_pair);
+    tls_part_release(&t->parts.authorities);
+    tls_part_release(&t->parts.revocations);
     BIO_meth_free(t->bio);
     pthread_mutex_destroy(t->mutex);
     free(t->mutex);

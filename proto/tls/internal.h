@@ -32,7 +32,21 @@ enum {
     N_FILES
 };
 
-/* The loaded contents of the files. */
+/* The parsed contents of a file, or of a certificate's file and its key's. Each
+ * field is NULL if there is none. */
+struct tls_part {
+    STACK_OF(X509) * certs;
+    EVP_PKEY *key;
+    STACK_OF(X509_CRL) * lists;
+};
+
+/* Each part is replaced on its own, so that a broken key pair does not keep a
+ * dropped CA or a revoked certificate trusted. */
+struct tls_parts {
+    struct tls_part pair, client_pair, authorities, revocations;
+};
+
+/* What is built from the parts. */
 struct contents {
     SSL_CTX *ctx;
     SSL_CTX *client_ctx; /* like ctx, but with CLIENT_CERT_FILE; or NULL */
@@ -64,12 +78,12 @@ struct tls {
     char *reload_error;
 
     /* tls_read_files() writes only the following fields. */
+    struct tls_parts parts; /* the last usable version of each */
     /* What was read, but is not in use yet; next.ctx is NULL if nothing is. */
     struct contents next;
-    bool has_more_revocations; /* they were added to `used` */
     /* The states of the files when they were last loaded. */
     struct file_state file_states[N_FILES];
-    /* The last reported error; set while the files cannot be used. */
+    /* The last reported error; set while a file cannot be used. */
     char *error;
 };
 
@@ -81,8 +95,20 @@ struct tls {
  */
 const char *tls_expected_host(const SSL *ssl);
 
+/* ---- files.c ------------------------------------------------------------- */
+
+/*
+ * Reads the files and texts of t, and replaces each part that is usable.
+ * Returns NULL if all are, or else the first error, which the caller frees.
+ */
+char *tls_read_parts(const struct tls *t, struct tls_parts *parts);
+void tls_part_release(struct tls_part *p);
+
 /* ---- context.c ----------------------------------------------------------- */
 
+/* Gives ctx a chain and its key. Returns false if OpenSSL rejects them. */
+bool tls_use_pair(SSL_CTX *ctx, const struct tls_part *pair);
+struct tls_validity tls_validity_of(const X509 *cert);
 /* Returns seconds since 1970, or 0 if the time is malformed. */
 int64_t tls_seconds_of(const ASN1_TIME *time);
 /* Call this before each new session. */
@@ -130,7 +156,7 @@ int tls_check_chain(const struct tls *t, STACK_OF(X509) * chain);
 #define TLS_ERROR_COMMON_NAME X509_V_ERR_APPLICATION_VERIFICATION
 #define TLS_ERROR_LARGE_KEY X509_V_ERR_SUITE_B_INVALID_ALGORITHM
 #define TLS_ERROR_RELATIVE_CRL X509_V_ERR_DIFFERENT_CRL_SCOPE
-#define TLS_ERROR_NO_SERVER X509_V_ERR_CERT_REJECTED
+#define TLS_ERROR_NO_SERVER X509_V_ERR_SUITE_B_INVALID_VERSION
 
 /* ---- tls.c --------------------------------------------------------------- */
 

@@ -5,25 +5,79 @@
 
 #include <string.h>
 
-size_t pem_count(struct slice file, const char *label)
+static bool contains(struct slice line, const char *text)
 {
-    size_t n = 0;
+    return memmem(line.data, line.size, text, strlen(text)) != nullptr;
+}
 
+/* Removes the first line from c->rest, and returns it. A byte order mark is
+ * left out, because files that were joined may each have one. */
+static struct slice take_line(struct pem_cursor *c)
+{
+    const uint8_t *end = memchr(c->rest.data, '\n', c->rest.size);
+    struct slice line = {c->rest.data, end != nullptr
+                                           ? (size_t)(end + 1 - c->rest.data)
+                                           : c->rest.size};
+
+    c->rest = (struct slice){line.data + line.size, c->rest.size - line.size};
+    c->lines_read++;
+    return line.size >= 3 && memcmp(line.data, "\xef\xbb\xbf", 3) == 0
+               ? (struct slice){line.data + 3, line.size - 3}
+               : line;
+}
+
+static bool begins_block(struct slice line)
+{
+    const uint8_t *first = line.data;
+
+    if (!contains(line, "-BEGIN")) {
+        return false;
+    }
+    while (*first == ' ' || *first == '\t') {
+        first++;
+    }
+    return *first != '#' && *first != ';' && memcmp(first, "//", 2) != 0;
+}
+
+bool pem_next(struct pem_cursor *c, const char *label)
+{
+    while (c->rest.size > 0) {
+        struct slice line = take_line(c);
+
+        if (begins_block(line) && contains(line, label)) {
+            c->line = c->lines_read;
+            for (struct pem_cursor ahead = *c;
+                 ahead.rest.size > 0 && !begins_block(take_line(&ahead));) {
+                *c = ahead;
+            }
+            c->block =
+                (struct slice){line.data, (size_t)(c->rest.data - line.data)};
+            return true;
+        }
+    }
+    return false;
+}
+
+bool pem_is_binary(struct slice file)
+{
     while (file.size > 0 && file.data[file.size - 1] == '\0') {
         file.size--; /* some programs write the end of their string too */
     }
-    for (size_t start = 0, i = 0; i < file.size; i++) {
-        const uint8_t *line = file.data + start;
-
+    for (size_t i = 0; i < file.size; i++) {
         if (file.data[i] < '\t') {
-            return PEM_BINARY;
-        }
-        if (file.data[i] == '\n' || i + 1 == file.size) {
-            n += line[0] != '#' &&
-                 memmem(line, i - start, "-BEGIN", 6) != nullptr &&
-                 memmem(line, i - start, label, strlen(label)) != nullptr;
-            start = i + 1;
+            return true;
         }
     }
-    return n;
+    return false;
+}
+
+size_t pem_count(struct slice file, const char *label)
+{
+    struct pem_cursor c = {.rest = file};
+    size_t n = 0;
+
+    while (pem_next(&c, label)) {
+        n++;
+    }
+    return pem_is_binary(file) ? PEM_BINARY : n;
 }

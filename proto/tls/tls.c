@@ -1,6 +1,6 @@
 /*
  * tls.c - sessions: OpenSSL between two buffers, what was received and what is
- * to be sent. Certificates: context.c, verify.c.
+ * to be sent. Certificates: files.c, context.c, verify.c.
  */
 #include "proto/tls/tls.h"
 
@@ -326,6 +326,8 @@ static const char *explain_certificate(long verified)
         return "is not valid yet";
     case X509_V_ERR_CERT_REVOKED:
         return "has been revoked";
+    case X509_V_ERR_CERT_REJECTED:
+        return "is signed by a CA whose trust settings exclude this use";
     case TLS_ERROR_COMMON_NAME:
         return "has a common name that is not allowed";
     case TLS_ERROR_LARGE_KEY:

@@ -58,8 +58,9 @@ enum tls_role {
 
 /*
  * All strings are copied. Files and texts are in PEM format. The files are read
- * again when they have changed; new connections use their new contents. If
- * these cannot be used, the old ones stay in use.
+ * again when they have changed; new connections use their new contents. If a
+ * key pair, the CAs or the revocation lists cannot be used, their old version
+ * stays in use, and the other changes take effect.
  */
 struct tls_config {
     enum tls_check check;

@@ -360,6 +360,100 @@ TEST(new_list_takes_effect_although_another_file_is_broken, .runs = 2)
     cert_release(&ca);
 }
 
+/* _i: the broken file is the certificate, the key or the list; or the
+ * certificate is one for another key. */
+TEST(dropped_ca_is_rejected_although_another_file_is_broken, .runs = 4)
+{
+    struct cert old = new_ca(), new = new_ca();
+    struct cert a = new_client(&old, "a", "a"), b = new_client(&new, "b", "b"),
+                c = new_client(&new, "c", "c");
+    char *both = mem_printf("%s%s", old.certificate, new.certificate);
+    char *files[] = {write_file(b.certificate), write_file(b.key),
+                     write_file(""), write_file(both)};
+    struct pair open;
+    struct tls *s,
+        *client =
+            new_tls(&(struct tls_config){.cert = a.certificate, .key = a.key});
+
+    replace_list(files[2], &new, c.certificate, false);
+    s = new_tls(&(struct tls_config){.check = TLS_CHECK_CA,
+                                     .cert_file = files[0],
+                                     .key_file = files[1],
+                                     .crl_file = files[2],
+                                     .ca_file = files[3]});
+    tls_leave_reading_to_owner(s);
+    replace_file(files[_i % 3], _i < 3 ? "half-written" : c.certificate);
+    tls_read_files(s);
+    (void)tls_refresh(s);
+    run_handshake(&open, s, client, "any");
+    ck_assert(is_up(open.server) && tls_check_again(open.server));
+
+    replace_file(files[3], new.certificate);
+    tls_read_files(s);
+    ck_assert(tls_refresh(s));
+    ck_assert_ptr_nonnull(tls_reload_error(s));
+    ck_assert(!tls_check_again(open.server));
+    REJECTED(s, &a, "is signed by an unknown CA");
+    REJECTED(s, &c, "has been revoked");
+    ACCEPTED(s, &b);
+    pair_release(&open);
+    tls_context_free(s);
+    tls_context_free(client);
+    for (size_t i = 0; i < ARRAY_LENGTH(files); i++) {
+        remove_file(files[i]);
+    }
+    free(both);
+    cert_release(&a);
+    cert_release(&b);
+    cert_release(&c);
+    cert_release(&old);
+    cert_release(&new);
+}
+
+static const struct {
+    int trusted, rejected; /* OpenSSL's numbers of uses; 0: none */
+    bool ok;
+} trust_settings[] = {
+    {0, 0, true},
+    {NID_client_auth, 0, true},
+    {NID_anyExtendedKeyUsage, 0, true},
+    {NID_client_auth, NID_server_auth, true},
+    {NID_email_protect, 0, false},
+    {0, NID_client_auth, false},
+    {0, NID_anyExtendedKeyUsage, false},
+};
+
+TEST(trusted_certificate_is_a_ca_only_for_its_uses,
+     .runs = ARRAY_LENGTH(trust_settings))
+{
+    struct cert ca = new_ca(), a = new_client(&ca, "a", "a");
+    X509 *x = parse(ca.certificate);
+    char *file = write_file(""), *error;
+    FILE *out = fopen(file, "w");
+    struct tls *s;
+
+    if (trust_settings[_i].trusted != 0) {
+        X509_add1_trust_object(x, OBJ_nid2obj(trust_settings[_i].trusted));
+    }
+    if (trust_settings[_i].rejected != 0) {
+        X509_add1_reject_object(x, OBJ_nid2obj(trust_settings[_i].rejected));
+    }
+    ck_assert(PEM_write_X509_AUX(out, x) == 1 && fclose(out) == 0);
+    s = new_tls(&(struct tls_config){.check = TLS_CHECK_CA,
+                                     .cert = a.certificate,
+                                     .key = a.key,
+                                     .ca_file = file});
+    error = try_client(s, &a);
+    ck_assert_int_eq(error == nullptr, trust_settings[_i].ok);
+    ck_assert(error == nullptr || strstr(error, "trust settings") != nullptr);
+    free(error);
+    tls_context_free(s);
+    remove_file(file);
+    X509_free(x);
+    cert_release(&a);
+    cert_release(&ca);
+}
+
 TEST(revoked_certificates_are_rejected_as_soon_as_the_list_has_them, .runs = 2)
 {
     bool is_der = _i == 1;
