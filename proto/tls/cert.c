@@ -469,7 +469,8 @@ char *cert_add_hosts(const char *certificate, const struct cert *issuer,
         ok = add_host(x, hosts[i]);
     }
     if (ok && set_serial(x) &&
-        set_times(x, is_own_issuer ? x : by.certificate, valid_s) &&
+        (valid_s == CERT_SAME_DATES ||
+         set_times(x, is_own_issuer ? x : by.certificate, valid_s)) &&
         X509_sign(x, by.key, EVP_sha256()) > 0) {
         text = cert_pem_of_certificate(x);
     }

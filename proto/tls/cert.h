@@ -68,8 +68,9 @@ bool cert_create(const struct cert_request *request, const struct cert *issuer,
  * self-signed certificate is its own issuer. If the issuer's certificate is
  * followed by those of CAs that it replaces, one of these may have signed it.
  * The n hosts, which may be none, are added to the names. Each must pass
- * cert_is_host().
+ * cert_is_host(). valid_s is as in struct cert_request, or CERT_SAME_DATES.
  */
+#define CERT_SAME_DATES INT64_MIN
 char *cert_add_hosts(const char *certificate, const struct cert *issuer,
                      int64_t valid_s, const char *const *hosts, size_t n,
                      char **error);

@@ -434,6 +434,9 @@ static int renew_with(struct ctl *ctl, const char *path, char **hosts, size_t n)
     const char *lists = ca != nullptr ? read_optional(ctl, "ca.crl") : nullptr;
     char *text, *error = nullptr, date[DATE_BYTES];
     const struct cert_info *old, *new;
+    /* The clients' certificates usually expire with the server's, so a later
+     * date would silence the warning about all of them. */
+    bool keeps_dates = n > 0 && ctl->options.days == 0;
 
     if (lists == nullptr ||
         (old = read_certificate(ctl, path, &text)) == nullptr) {
@@ -455,8 +458,14 @@ static int renew_with(struct ctl *ctl, const char *path, char **hosts, size_t n)
         return ctl_error(
             ctl, "%s: hosts can only be added to a server certificate", path);
     }
-    text = cert_add_hosts(text, ca, valid_s(ctl, old->uses),
-                          (const char *const *)hosts, n, &error);
+    if (keeps_dates && old->ends < (int64_t)time(nullptr)) {
+        return ctl_error(ctl,
+                         "%s has expired; first run 'pawlctl cert renew %s'",
+                         path, path);
+    }
+    text = cert_add_hosts(
+        text, ca, keeps_dates ? CERT_SAME_DATES : valid_s(ctl, old->uses),
+        (const char *const *)hosts, n, &error);
     if (text == nullptr) {
         return fail_with(ctl, path, error);
     }
@@ -466,7 +475,8 @@ static int renew_with(struct ctl *ctl, const char *path, char **hosts, size_t n)
         replace_file(ctl, path, text) != CTL_OK) {
         return CTL_FAILED;
     }
-    fprintf(ctl->out, "renewed %s: %s%svalid until %s\n", path, new->hosts,
+    fprintf(ctl->out, "%s %s: %s%svalid until %s\n",
+            keeps_dates ? "updated" : "renewed", path, new->hosts,
             new->hosts[0] != '\0' ? ", " : "", date_text(date, new->ends));
     return CTL_OK;
 }
@@ -796,9 +806,9 @@ const struct ctl_subcommand ctl_cert_subcommands[] = {
      .min = 1, .max = CTL_ANY, .expected = "the certificates to renew",
      .is_local = true, .flags = {CTL_FLAG(days)}, .run = run_renew},
     {"cert", "add-host", "FILE HOST...", "add hosts to a server certificate",
-     "Renews FILE with additional host names or IP addresses. Its key stays\n"
-     "the same, so only FILE has to be copied to the servers. Requires\n"
-     "ca.crt and ca.key.\n",
+     "Adds host names or IP addresses to FILE. Its key stays the same, so\n"
+     "only FILE has to be copied to the servers. It keeps its expiry date\n"
+     "unless --days is given. Requires ca.crt and ca.key.\n",
      .min = 2, .max = CTL_ANY,
      .expected = "a certificate file, followed by host names or IP addresses",
      .is_local = true, .prepare = check_added_hosts, .flags = {CTL_FLAG(days)},

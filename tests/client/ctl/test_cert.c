@@ -232,6 +232,26 @@ TEST(host_is_added_once_and_only_for_servers)
     cert_info_release(&info);
 }
 
+TEST(added_host_keeps_the_dates_unless_days_are_given)
+{
+    struct cert_info infos[3];
+
+    ck_assert_int_eq(CERT(W("ca")), CTL_OK);
+    ck_assert_int_eq(CERT(W("server"), W("n1"), W("--days=20")), CTL_OK);
+    infos[0] = info_of("server.crt");
+    ck_assert_int_eq(CERT(W("add-host"), W("server.crt"), W("n2")), CTL_OK);
+    infos[1] = info_of("server.crt");
+    ck_assert_int_eq(infos[1].begins, infos[0].begins);
+    ck_assert_int_eq(infos[1].ends, infos[0].ends);
+    ck_assert_int_eq(
+        CERT(W("add-host"), W("server.crt"), W("n3"), W("--days=90")), CTL_OK);
+    infos[2] = info_of("server.crt");
+    ck_assert_int_ge(infos[2].ends, infos[0].ends + INT64_C(70) * 86400);
+    for (size_t i = 0; i < ARRAY_LENGTH(infos); i++) {
+        cert_info_release(&infos[i]);
+    }
+}
+
 /* Otherwise a thief of the key would just use another certificate of it. */
 TEST(revocation_covers_all_renewals_and_prevents_more)
 {
