@@ -307,11 +307,16 @@ static void serve_change_password(struct rpc_call *c, const void *m)
     Etcdserverpb__AuthUserChangePasswordRequest *rq =
         (Etcdserverpb__AuthUserChangePasswordRequest *)m;
     const struct auth_user *u = auth_find_user(service_auth(c), rq->name);
-    bool may_be_same =
-        u != nullptr && u->password[0] != '\0' && caller_permits(c) == ST_OK;
+    bool may_change = u != nullptr && caller_permits(c) == ST_OK;
+    bool may_be_same = may_change && u->password[0] != '\0';
     struct password_call *p = arena_alloc(rpc_call_arena(c), sizeof(*p));
 
-    if (rq->password[0] == '\0') {
+    if (may_change && u->no_password &&
+        (rq->password[0] != '\0' || rq->hashedpassword[0] != '\0')) {
+        /* The command would succeed, but discard the password. */
+        explicit_bzero(rq->password, strlen(rq->password));
+        rpc_call_fail(c, ST_NO_PASSWORD_USER);
+    } else if (rq->password[0] == '\0') {
         if (may_be_same && strcmp(rq->hashedpassword, u->password) == 0) {
             reply_unchanged(c);
         } else {

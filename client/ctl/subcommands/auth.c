@@ -11,6 +11,7 @@
 #include "client/ctl/subcommands/kv.h"
 #include "client/ctl/subcommands/subcommands.h"
 #include "proto/base/base.h"
+#include "proto/base/status.h"
 
 /* ---- auth ---------------------------------------------------------------- */
 
@@ -113,8 +114,15 @@ static int run_passwd(struct ctl *ctl)
 {
     char *words[] = {ctl->arguments[0], ctl->input, nullptr};
     ProtobufCMessage *m = ctl_request_new(ctl->subcommand->method, words);
+    int code = ctl_send(ctl, ctl_keep(ctl, m), "Password updated\n");
 
-    return ctl_send(ctl, ctl_keep(ctl, m), "Password updated\n");
+    if (code != CTL_OK && strstr(pawl_error(ctl->pawl),
+                                 status_text(ST_NO_PASSWORD_USER)) != nullptr) {
+        fputs("A user that was created without a password cannot get one. "
+              "Delete it, add it with a password, and grant its roles again.\n",
+              ctl->err);
+    }
+    return code;
 }
 
 /* ---- role ---------------------------------------------------------------- */
@@ -236,17 +244,19 @@ static int check_range(struct ctl *ctl)
 }
 
 /* words is KEY [END], and ends with NULL. An empty key stands for the lowest
- * possible key; with --prefix or --from-key it means all keys. */
+ * possible key; with --prefix or --from-key it means all keys. etcdctl ignores
+ * END after an empty key. */
 static Authpb__Permission range_of(struct ctl *ctl, char **words)
 {
     Authpb__Permission p = AUTHPB__PERMISSION__INIT;
     bool has_key = words[0][0] != '\0';
+    bool has_end = words[1] != nullptr && (has_key || !ctl->options.as_etcdctl);
     struct range r;
 
     /* check_range() has made sure that this succeeds. */
     (void)range_init(&r, pawl_text(words[0]),
-                     pawl_text(has_key && words[1] != nullptr ? words[1] : ""),
-                     ctl->options.prefix, ctl->options.from_key);
+                     pawl_text(has_end ? words[1] : ""), ctl->options.prefix,
+                     ctl->options.from_key);
     ctl_keep(ctl, r.own);
     p.key = ctl_binary_of(has_key ? r.key : pawl_bytes_of("", 1));
     p.range_end = ctl_binary_of(r.end);
@@ -278,7 +288,7 @@ static int check_permission(struct ctl *ctl)
             "invalid permission type '%s': expected read, write or readwrite",
             access);
     }
-    if ((ctl->options.prefix || ctl->options.from_key) &&
+    if ((ctl->options.prefix || ctl->options.from_key || ctl->n == 4) &&
         !ctl->options.as_etcdctl &&
         ctl_check_all_keys(ctl, ctl->arguments[2]) != CTL_OK) {
         return CTL_USAGE;

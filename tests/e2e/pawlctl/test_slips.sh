@@ -32,6 +32,11 @@ check "--range deletes a range" prints_exactly 2 ctl del a c --range
 check "--all-keys reverts all keys" exits_with 0 '2 put' ctl revert '' --prefix --to 4 --all-keys
 check "and grants them" exits_with 0 updated ctl role grant-permission r read '' --prefix --all-keys
 check "a revocation needs no flag" exits_with 0 revoked ctl role revoke-permission r '' --prefix
+check "a range from the empty key is not granted" changes_nothing 2 --all-keys ctl role grant-permission r read '' z
+check "with --all-keys it is" quietly ctl role grant-permission r read '' z --all-keys
+check "and it has its end" prints ', z)' ctl role get r
+check "it can be revoked" exits_with 0 ', z) is revoked' ctl role revoke-permission r '' z
+check "another range needs no flag" quietly ctl role grant-permission r read a z
 check "an import without --delete needs none" exits_with 0 '1 put' ctl import config ''
 check "--all-keys imports over all keys" exits_with 0 '3 deleted' ctl import config '' --delete --all-keys
 check "and deletes them in a transaction" exits_with 0 SUCCESS ctl txn <<<$'\ndel "" --prefix --all-keys\n\n'

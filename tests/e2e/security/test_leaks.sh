@@ -87,6 +87,8 @@ check "the role has only what is listed" prints_exactly \
     $'Role shop\nKV Read:\n\t[/shop/, /shop0) (prefix /shop/)\nKV Write:' ctl role get shop
 check "a second run revokes nothing" prints_exactly '' ctl user provision root shop:read:/shop/
 check "a user that is not listed keeps its permissions" prints /billing/ ctl role get bill
+check "a user without a password is refused one" \
+    exits_with 1 'created without a password' ctl user passwd shop --interactive=false <<<secret
 
 # ---- a server at the address of a member -----------------------------------------------
 

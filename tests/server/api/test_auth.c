@@ -90,6 +90,35 @@ TEST(change_that_is_rejected_before_its_proposal_is_not_applied,
     ck_assert_int_eq(x.outcome, RPC_OUTCOME_NOT_APPLIED);
 }
 
+static const struct {
+    const char *caller, *request;
+    enum grpc_code code;
+} new_passwords[] = {
+    {"root", "{\"name\":\"anna\",\"password\":\"new\"}", GRPC_OK},
+    {"root", "{\"name\":\"none\",\"password\":\"new\"}", GRPC_UNKNOWN},
+    {"root", "{\"name\":\"none\",\"hashedPassword\":\"aGFzaA==\"}",
+     GRPC_UNKNOWN},
+    {"root", "{\"name\":\"none\"}", GRPC_OK}, /* it only invalidates JWTs */
+    {"root", "{\"name\":\"nobody\",\"password\":\"new\"}",
+     GRPC_FAILED_PRECONDITION},
+    {"anna", "{\"name\":\"none\",\"password\":\"new\"}",
+     GRPC_PERMISSION_DENIED},
+};
+
+TEST(password_that_would_be_discarded_is_rejected,
+     .runs = ARRAY_LENGTH(new_passwords))
+{
+    struct call x;
+
+    sem_init(&hash_may_end, 0, 2);
+    users_call(&x, "/etcdserverpb.Auth/UserAdd", "root",
+               "{\"name\":\"none\",\"options\":{\"no_password\":true}}");
+    ck_assert_int_eq(x.code, GRPC_OK);
+    users_start(&x, "/etcdserverpb.Auth/UserChangePassword",
+                new_passwords[_i].caller, new_passwords[_i].request);
+    ck_assert_int_eq(call_wait(&x), new_passwords[_i].code);
+}
+
 int main(void)
 {
     return suite_run(users_setup, one_node_teardown);
