@@ -87,6 +87,14 @@ groups:
         annotations:
           summary: "{{ $labels.file }} on {{ $labels.instance }} is about to expire, or has expired"
           description: "New connections fail once the certificate has expired. Renew it with `pawlctl cert renew`, and deploy the new file."
+      # A member applies the limit of PawlCertificateExpiresSoon when a client connects.
+      - alert: PawlClientCertificateExpiresSoon
+        expr: min by (job) (pawl_tls_client_certificate_expiry_timestamp_seconds{job="pawl"} > 0)
+        labels:
+          severity: warning
+        annotations:
+          summary: "A client certificate expires soon"
+          description: "Run `pawlctl doctor` to find its user. Renew it with `pawlctl cert renew`, and deploy the new file to that client."
       - alert: PawlCertificateReloadFailed
         expr: pawl_tls_reload_failed{job="pawl"} == 1
         for: 5m

@@ -413,6 +413,9 @@ static bool build_contents(const struct tls *t, struct contents *c,
     }
     if (ok) {
         record_expiry(&t->parts, c);
+        if (t->files[CA_FILE] != nullptr) {
+            c->digests = tls_digest_parts(&t->parts);
+        }
     } else {
         release_contents(c);
     }
@@ -601,6 +604,7 @@ void tls_context_free(struct tls *t)
     mem_free_secret(t->key);
     free(t->error);
     free(t->reload_error);
+    free(t->own_rejection);
     free(t->cipher_suites);
     free(t);
 }
@@ -614,12 +618,26 @@ bool tls_refresh(struct tls *t)
     t->reload_error = copy(t->error);
     is_new = t->is_new;
     t->is_new = false;
+    if (is_new && t->role == TLS_ROLE_PEER && t->files[CA_FILE] != nullptr) {
+        free(t->own_rejection);
+        t->own_rejection = tls_check_own_certificates(t);
+    }
     return is_new;
 }
 
 const char *tls_reload_error(const struct tls *t)
 {
     return t != nullptr ? t->reload_error : nullptr;
+}
+
+const char *tls_own_rejection(const struct tls *t)
+{
+    return t->own_rejection;
+}
+
+struct tls_digests tls_digests(const struct tls *t)
+{
+    return t->used.digests;
 }
 
 /* ---- expiry ----------------------------------------------------------------

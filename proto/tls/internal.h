@@ -51,6 +51,7 @@ struct contents {
     SSL_CTX *ctx;
     SSL_CTX *client_ctx; /* like ctx, but with CLIENT_CERT_FILE; or NULL */
     struct tls_certificates certificates[N_FILES];
+    struct tls_digests digests;
 };
 
 struct tls {
@@ -66,6 +67,8 @@ struct tls {
     char *cipher_suites;          /* with OpenSSL's names; NULL: all */
     void (*on_reload)(void *context, const char *error);
     void *context;
+    tls_client_observer *observe; /* see tls_observe_clients() */
+    void *observer;
     /* Connects OpenSSL to the buffers of a session, instead of to a socket. */
     BIO_METHOD *bio;
     /* Held while a session reads the files, or the field `used`. */
@@ -76,6 +79,7 @@ struct tls {
     bool owner_reads; /* see tls_leave_reading_to_owner() */
     /* The owner's copy of `error`, which another thread may be writing. */
     char *reload_error;
+    char *own_rejection; /* see tls_own_rejection() */
 
     /* tls_read_files() writes only the following fields. */
     struct tls_parts parts; /* the last usable version of each */
@@ -103,6 +107,10 @@ const char *tls_expected_host(const SSL *ssl);
  */
 char *tls_read_parts(const struct tls *t, struct tls_parts *parts);
 void tls_part_release(struct tls_part *p);
+
+/* ---- digest.c ------------------------------------------------------------ */
+
+struct tls_digests tls_digest_parts(const struct tls_parts *parts);
 
 /* ---- context.c ----------------------------------------------------------- */
 
@@ -149,9 +157,13 @@ int tls_verify_cost(X509_STORE_CTX *store, void *context);
 int tls_verify(X509_STORE_CTX *store, void *context);
 /*
  * Check an already verified chain against the current CAs and revocation lists.
- * Returns X509_V_OK, or the reason to reject it.
+ * Returns X509_V_OK, or the reason to reject it. is_client is the role of the
+ * chain's owner.
  */
-int tls_check_chain(const struct tls *t, STACK_OF(X509) * chain);
+int tls_check_chain(const struct tls *t, STACK_OF(X509) * chain,
+                    bool is_client);
+/* Computes tls_own_rejection(). The caller frees the result. */
+char *tls_check_own_certificates(const struct tls *t);
 /* Errors that these functions return in addition to those of OpenSSL. */
 #define TLS_ERROR_COMMON_NAME X509_V_ERR_APPLICATION_VERIFICATION
 #define TLS_ERROR_LARGE_KEY X509_V_ERR_SUITE_B_INVALID_ALGORITHM
@@ -162,6 +174,9 @@ int tls_check_chain(const struct tls *t, STACK_OF(X509) * chain);
 
 /* OpenSSL's access to the buffers of a session, or NULL on failure. */
 BIO_METHOD *tls_new_bio_method(void);
+/* Returns a sentence that begins with subject, and explains a result of a
+ * verification. The caller frees it. */
+char *tls_describe_rejection(const char *subject, long verified);
 /* Why OpenSSL could not create an object. The caller frees the result. */
 char *tls_setup_error(void);
 

@@ -261,6 +261,13 @@ static void on_message(int is_sent, int version, int type, const void *data,
     }
 }
 
+void tls_observe_clients(struct tls *t, tls_client_observer *observe,
+                         void *context)
+{
+    t->observe = observe;
+    t->observer = context;
+}
+
 struct tls_session *tls_accept(struct tls *t)
 {
     struct tls_session *s = new_session(t, false);
@@ -346,14 +353,21 @@ static const char *explain_certificate(long verified)
     }
 }
 
-static char *describe_certificate(const struct tls_session *s, long verified)
+char *tls_describe_rejection(const char *subject, long verified)
 {
     const char *why = explain_certificate(verified);
 
-    return mem_printf(
-        "the %s certificate %s%s", SSL_is_server(s->ssl) ? "client" : "server",
-        why != nullptr ? why : "was rejected: ",
-        why != nullptr ? "" : X509_verify_cert_error_string(verified));
+    return why != nullptr ? mem_printf("%s %s", subject, why)
+                          : mem_printf("%s was rejected: %s", subject,
+                                       X509_verify_cert_error_string(verified));
+}
+
+static char *describe_certificate(const struct tls_session *s, long verified)
+{
+    return tls_describe_rejection(SSL_is_server(s->ssl)
+                                      ? "the client certificate"
+                                      : "the server certificate",
+                                  verified);
 }
 
 /* The reason of a failed handshake or of an alert. */
@@ -447,6 +461,11 @@ static bool continue_handshake(struct tls_session *s)
     if (SSL_is_server(s->ssl) && cert != nullptr &&
         s->owner->check == TLS_CHECK_CA) {
         s->peer_name = tls_common_name(cert);
+        if (s->owner->observe != nullptr) {
+            s->owner->observe(s->owner->observer,
+                              s->peer_name != nullptr ? s->peer_name : "",
+                              tls_validity_of(cert));
+        }
     }
     return true;
 }
@@ -616,7 +635,7 @@ bool tls_check_again(struct tls_session *s)
         s->error != nullptr) {
         return true;
     }
-    verified = tls_check_chain(s->owner, chain);
+    verified = tls_check_chain(s->owner, chain, SSL_is_server(s->ssl));
     if (verified != X509_V_OK) {
         s->error = describe_certificate(s, verified);
     }

@@ -142,6 +142,20 @@ const char *tls_reload_error(const struct tls *t);
  * URL has no host, or if the certificate is not from a file. */
 bool tls_is_for_url(const struct tls *t, const char *url);
 
+/*
+ * For TLS_ROLE_PEER: returns why a member with the same files would reject this
+ * side's certificate, whatever the date, or NULL. The string is valid until the
+ * next tls_refresh().
+ */
+const char *tls_own_rejection(const struct tls *t);
+
+/* Hashes of the trusted CAs and of the revoked certificates, which do not
+ * depend on the order or the form of the files. Both are 0 without ca_file. */
+struct tls_digests {
+    uint64_t authorities, revocations;
+};
+struct tls_digests tls_digests(const struct tls *t);
+
 /* The validity period of a certificate. */
 struct tls_validity {
     int64_t expires;    /* notAfter, in seconds since 1970 */
@@ -166,6 +180,15 @@ struct tls_certificates {
  */
 const struct tls_certificates *tls_next_file(const struct tls *t,
                                              size_t *cursor, const char **file);
+
+/*
+ * From now on, each handshake with a verified client calls observe(), unless it
+ * is NULL. name is the common name, or empty, and is borrowed for the call.
+ */
+typedef void tls_client_observer(void *context, const char *name,
+                                 struct tls_validity validity);
+void tls_observe_clients(struct tls *t, tls_client_observer *observe,
+                         void *context);
 
 struct tls_session *tls_accept(struct tls *t);
 /* host: a name or an IP address, which the server's certificate must contain.

@@ -225,11 +225,10 @@ static bool allows_use(X509 *cert, uint32_t use)
     return (X509_get_extended_key_usage(cert) & (use | XKU_ANYEKU)) != 0;
 }
 
-static bool chain_allows_use(X509_STORE_CTX *store)
+static bool chain_allows_use(X509_STORE_CTX *store, bool is_client)
 {
     STACK_OF(X509) *chain = X509_STORE_CTX_get0_chain(store);
-    uint32_t use =
-        SSL_is_server(ssl_of(store)) ? XKU_SSL_CLIENT : XKU_SSL_SERVER;
+    uint32_t use = is_client ? XKU_SSL_CLIENT : XKU_SSL_SERVER;
 
     for (int i = 0; i < sk_X509_num(chain); i++) {
         if (!allows_use(sk_X509_value(chain, i), use)) {
@@ -262,21 +261,25 @@ static bool is_in_list(X509_STORE_CTX *store, X509 *cert)
 }
 
 /* CAs are compared by name and key, so that a renewed CA is still trusted. */
-static bool is_trusted(X509_STORE_CTX *store, X509 *cert)
+static bool is_trusted(X509_STORE_CTX *store, X509 *cert, bool is_client)
 {
+    int use = is_client ? X509_TRUST_SSL_CLIENT : X509_TRUST_SSL_SERVER;
     STACK_OF(X509) *named =
         X509_STORE_CTX_get1_certs(store, X509_get_subject_name(cert));
     bool found = false;
 
     for (int i = 0; i < sk_X509_num(named); i++) {
-        found |= EVP_PKEY_eq(X509_get0_pubkey(sk_X509_value(named, i)),
-                             X509_get0_pubkey(cert)) == 1;
+        X509 *ca = sk_X509_value(named, i);
+
+        found |=
+            EVP_PKEY_eq(X509_get0_pubkey(ca), X509_get0_pubkey(cert)) == 1 &&
+            X509_check_trust(ca, use, 0) != X509_TRUST_REJECTED;
     }
     sk_X509_pop_free(named, X509_free);
     return found;
 }
 
-int tls_check_chain(const struct tls *t, STACK_OF(X509) * chain)
+int tls_check_chain(const struct tls *t, STACK_OF(X509) * chain, bool is_client)
 {
     X509_STORE_CTX *store = X509_STORE_CTX_new();
     bool revoked = false, trusted = false, ok;
@@ -287,7 +290,7 @@ int tls_check_chain(const struct tls *t, STACK_OF(X509) * chain)
                              nullptr, nullptr) == 1;
     for (int i = 0; ok && i < sk_X509_num(chain); i++) {
         revoked |= is_in_list(store, sk_X509_value(chain, i));
-        trusted |= is_trusted(store, sk_X509_value(chain, i));
+        trusted |= is_trusted(store, sk_X509_value(chain, i), is_client);
     }
     X509_STORE_CTX_free(store);
     pthread_mutex_unlock(t->mutex);
@@ -394,11 +397,34 @@ static bool matches_one(X509 *cert, const char *list,
     return found;
 }
 
+/* Applies our own rules to a chain that OpenSSL has verified. Returns
+ * X509_V_OK, or the reason to reject it. */
+static int check_rules(const struct tls *t, X509_STORE_CTX *store,
+                       bool is_client)
+{
+    X509 *cert = X509_STORE_CTX_get0_cert(store);
+
+    if (!chain_allows_use(store, is_client)) {
+        return X509_V_ERR_INVALID_PURPOSE;
+    }
+    if (t->only_servers && !allows_use(cert, XKU_SSL_SERVER)) {
+        return TLS_ERROR_NO_SERVER;
+    }
+    if (!matches_one(cert, t->names, has_common_name)) {
+        return TLS_ERROR_COMMON_NAME;
+    }
+    if (!matches_one(cert, t->hosts, is_for_host)) {
+        return X509_V_ERR_HOSTNAME_MISMATCH;
+    }
+    /* The files may have changed since the handshake began. */
+    return tls_check_chain(t, X509_STORE_CTX_get0_chain(store), is_client);
+}
+
 int tls_verify(X509_STORE_CTX *store, void *context)
 {
     const struct tls *t = context;
     X509 *cert = X509_STORE_CTX_get0_cert(store);
-    int error = X509_V_OK;
+    int error;
 
     /* OpenSSL ignores a failure of this copy, and then uses other rules. */
     if (X509_VERIFY_PARAM_set1(X509_STORE_CTX_get0_param(store),
@@ -406,20 +432,50 @@ int tls_verify(X509_STORE_CTX *store, void *context)
         tls_verify_cost(store, context) != 1 || X509_verify_cert(store) != 1) {
         return 0;
     }
-    /* NOLINTNEXTLINE(bugprone-branch-clone): a wrong host is reported first */
-    if (!is_for_expected_host(t, ssl_of(store), cert)) {
-        error = X509_V_ERR_HOSTNAME_MISMATCH;
-    } else if (!chain_allows_use(store)) {
-        error = X509_V_ERR_INVALID_PURPOSE;
-    } else if (t->only_servers && !allows_use(cert, XKU_SSL_SERVER)) {
-        error = TLS_ERROR_NO_SERVER;
-    } else if (!matches_one(cert, t->names, has_common_name)) {
-        error = TLS_ERROR_COMMON_NAME;
-    } else if (!matches_one(cert, t->hosts, is_for_host)) {
-        error = X509_V_ERR_HOSTNAME_MISMATCH;
-    } else { /* the files may have changed since the handshake began */
-        error = tls_check_chain(t, X509_STORE_CTX_get0_chain(store));
-    }
+    error = is_for_expected_host(t, ssl_of(store), cert)
+                ? check_rules(t, store, SSL_is_server(ssl_of(store)))
+                : X509_V_ERR_HOSTNAME_MISMATCH;
     X509_STORE_CTX_set_error(store, error);
     return error == X509_V_OK;
+}
+
+/* ---- this side's certificates -------------------------------------------- */
+
+/* Dates are ignored, because the result is kept until the files change. */
+static char *check_own(const struct tls *t, SSL_CTX *ctx, int file,
+                       bool is_client)
+{
+    X509_STORE_CTX *store = X509_STORE_CTX_new();
+    STACK_OF(X509) *chain = nullptr;
+    int error = X509_V_ERR_OUT_OF_MEM;
+
+    if (store != nullptr && SSL_CTX_get0_chain_certs(ctx, &chain) == 1 &&
+        X509_STORE_CTX_init(store, SSL_CTX_get_cert_store(ctx),
+                            SSL_CTX_get0_certificate(ctx), chain) == 1 &&
+        X509_STORE_CTX_set_default(store, is_client ? "ssl_client"
+                                                    : "ssl_server") == 1 &&
+        X509_VERIFY_PARAM_set1(X509_STORE_CTX_get0_param(store),
+                               SSL_CTX_get0_param(ctx)) == 1) {
+        X509_STORE_CTX_set_flags(store, X509_V_FLAG_NO_CHECK_TIME);
+        X509_VERIFY_PARAM_set_auth_level(X509_STORE_CTX_get0_param(store),
+                                         SSL_CTX_get_security_level(ctx));
+        error = X509_verify_cert(store) == 1 ? check_rules(t, store, is_client)
+                                             : X509_STORE_CTX_get_error(store);
+    }
+    X509_STORE_CTX_free(store);
+    ERR_clear_error();
+    return error != X509_V_OK ? tls_describe_rejection(t->files[file], error)
+                              : nullptr;
+}
+
+char *tls_check_own_certificates(const struct tls *t)
+{
+    char *error = check_own(t, t->used.ctx, CERT_FILE, false);
+
+    if (error != nullptr) {
+        return error;
+    }
+    return t->used.client_ctx != nullptr
+               ? check_own(t, t->used.client_ctx, CLIENT_CERT_FILE, true)
+               : check_own(t, t->used.ctx, CERT_FILE, true);
 }

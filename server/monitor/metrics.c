@@ -22,6 +22,7 @@
 #include "server/locks/waiters.h"
 #include "server/log/space.h"
 #include "server/log/thread.h"
+#include "server/monitor/clientcerts.h"
 #include "server/monitor/expiry.h"
 #include "server/monitor/parts.h"
 #include "server/node/level.h"
@@ -815,6 +816,24 @@ static void print_certificates(struct buffer *out, const struct tls *clients,
               tls_reload_error(members) != nullptr);
 }
 
+/* The names are left out, because metrics need no authentication. */
+static void print_client_expiry(struct buffer *out,
+                                const struct clientcerts *clients)
+{
+    const struct clientcert *c;
+    int64_t now_s = clock_wall_ms() / 1000, first = 0;
+
+    for (size_t i = 0; (c = clientcerts_next(clients, &i, now_s)) != nullptr;) {
+        first =
+            first == 0 ? c->validity.expires : MIN(first, c->validity.expires);
+    }
+    gauge(out, "pawl_tls_client_certificate_expiry_timestamp_seconds",
+          "Earliest expiry, as a Unix time, of the client certificates that "
+          "needed renewal when they connected in the last 25 hours; 0 if there "
+          "is none.",
+          (double)first);
+}
+
 void metrics_print(struct buffer *out, const struct metrics_sources *from)
 {
     const struct service *s = from->service;
@@ -835,6 +854,7 @@ void metrics_print(struct buffer *out, const struct metrics_sources *from)
     print_network(out, s);
     if (s->parts->peers != nullptr) {
         print_certificates(out, from->client_tls, peers_tls(s->parts->peers));
+        print_client_expiry(out, stats_clientcerts(from->stats));
         print_peers(out, s);
     }
     print_process(out, from->start_time);

@@ -9,7 +9,7 @@
  * How the ports are protected. StatsResponse in pawl.proto explains the flags.
  */
 struct service_ports {
-    const struct tls *client_tls; /* borrowed; NULL without TLS */
+    struct tls *client_tls; /* borrowed; NULL without TLS */
     bool admits_any_client, has_clear_text, admits_any_peer;
 };
 

@@ -516,6 +516,84 @@ static void check_expiry(struct health_check *c, raft_id id,
     }
 }
 
+static bool has_title(const struct health_check *c, const char *title)
+{
+    for (size_t i = 0; i < c->n_problems; i++) {
+        if (strcmp(c->problems[i]->title, title) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A certificate that several members have seen is listed once. */
+static void check_clients(struct health_check *c, raft_id id,
+                          const stats *reported)
+{
+    for (size_t i = 0; i < reported->n_expiring_clients; i++) {
+        const char *name = reported->expiring_clients[i]->name;
+        int64_t left_s = reported->expiring_clients[i]->expires - c->now_s;
+        const char *title =
+            TEXT(left_s < 0 ? "The client certificate %s expired %s ago"
+                            : "The client certificate %s expires in %s",
+                 name[0] != '\0' ? TEXT("of %s", name) : "without a name",
+                 duration_text(c, llabs(left_s)));
+
+        if (!has_title(c, title)) {
+            add(c, SEVERITY(WARNING), "certificate", id, title,
+                TEXT("Run 'pawlctl cert renew FILE' in the CA's directory, and "
+                     "deploy the file to that client. This warning ends when "
+                     "it connects to %s with the new file, or within 25 hours.",
+                     name_of(c, id)));
+        }
+    }
+}
+
+/* Compares the hash at that offset in the members' stats, except where it is 0.
+ */
+static void compare_trust(struct health_check *c, size_t offset,
+                          const char *what, const char *flag)
+{
+    const char *same = nullptr, *others = nullptr;
+    uint64_t first = 0;
+
+    for (size_t i = 0; i < c->n; i++) {
+        const char *name = name_of(c, c->members[i].id);
+        uint64_t hash = 0;
+
+        if (c->reports[i]->stats != nullptr) {
+            memcpy(&hash, (const char *)c->reports[i]->stats + offset,
+                   sizeof(hash));
+        }
+        first = first != 0 ? first : hash;
+        if (hash != 0 && hash == first) {
+            same = join(c, same, name);
+        } else if (hash != 0) {
+            others = join(c, others, name);
+        }
+    }
+    if (others != nullptr) {
+        add(c, SEVERITY(WARNING), "certificate", 0,
+            TEXT("The %s on %s differ from those on %s", what, others, same),
+            TEXT("A certificate that one member rejects may be accepted by "
+                 "another. Copy the current file from the CA's directory to "
+                 "--%s on every member. No restart is needed.",
+                 flag));
+    }
+}
+
+static void check_trust(struct health_check *c)
+{
+    compare_trust(c, offsetof(stats, client_ca_hash), "trusted client CAs",
+                  "trusted-ca-file");
+    compare_trust(c, offsetof(stats, client_crl_hash),
+                  "revoked client certificates", "client-crl-file");
+    compare_trust(c, offsetof(stats, peer_ca_hash), "trusted peer CAs",
+                  "peer-trusted-ca-file");
+    compare_trust(c, offsetof(stats, peer_crl_hash),
+                  "revoked peer certificates", "peer-crl-file");
+}
+
 static void check_certificates(struct health_check *c, raft_id id,
                                const stats *reported)
 {
@@ -526,6 +604,15 @@ static void check_certificates(struct health_check *c, raft_id id,
             "The member is still using the previous certificates, but it would "
             "fail to start. Correct the file or its permissions before you "
             "restart the member. It then loads the files automatically.");
+    }
+    if (reported->peer_certificate_error[0] != '\0') {
+        add(c, SEVERITY(WARNING), "certificate", id,
+            TEXT("The peer certificate of %s fails its own checks: %s",
+                 name_of(c, id), reported->peer_certificate_error),
+            "Members with the same TLS settings reject new connections with "
+            "it. Correct the certificate before you restart any member. Its "
+            "file must include any intermediate CAs, and it must allow both "
+            "serverAuth and clientAuth.");
     }
     if (reported->uncertified_url[0] != '\0') {
         add(c, SEVERITY(WARNING), "certificate", id,
@@ -687,8 +774,10 @@ void problems_find(const struct service *s, struct backup_times times,
             check_lag(&c, c.members[i].id, reported);
             check_expiry(&c, c.members[i].id, reported);
             check_certificates(&c, c.members[i].id, reported);
+            check_clients(&c, c.members[i].id, reported);
         }
     }
+    check_trust(&c);
     check_ports(&c);
     check_clocks(&c);
     check_versions(&c);

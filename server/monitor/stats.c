@@ -19,6 +19,7 @@
 #include "server/locks/waiters.h"
 #include "server/log/space.h"
 #include "server/log/thread.h"
+#include "server/monitor/clientcerts.h"
 #include "server/monitor/expiry.h"
 #include "server/monitor/parts.h"
 #include "server/monitor/problems.h"
@@ -72,6 +73,7 @@ struct member_stats {
     uint64_t log_writes, log_writes_us, log_written_ms, log_write_ms;
     struct backup_times times;
     struct rejections over_share, connections, busy_writes;
+    struct clientcerts clients;
 };
 
 /* ---- links to the other members ------------------------------------------ */
@@ -298,6 +300,55 @@ static void add_certificates(const struct tls *tls, bool always,
     }
 }
 
+static void add_trust(const struct tls *clients, const struct tls *members,
+                      struct arena *arena, Pawl__V1__StatsResponse *response)
+{
+    if (clients != nullptr) {
+        response->client_ca_hash = tls_digests(clients).authorities;
+        response->client_crl_hash = tls_digests(clients).revocations;
+    }
+    if (members != nullptr) {
+        const char *error = tls_own_rejection(members);
+
+        response->peer_ca_hash = tls_digests(members).authorities;
+        response->peer_crl_hash = tls_digests(members).revocations;
+        response->peer_certificate_error =
+            arena_printf(arena, "%s", error != nullptr ? error : "");
+    }
+}
+
+static void record_client(void *clients, const char *name,
+                          struct tls_validity validity)
+{
+    clientcerts_record(clients, name, validity, clock_wall_ms() / 1000);
+}
+
+const struct clientcerts *stats_clientcerts(const struct member_stats *stats)
+{
+    return &stats->clients;
+}
+
+static void add_expiring_clients(const struct member_stats *stats,
+                                 struct arena *arena,
+                                 Pawl__V1__StatsResponse *response)
+{
+    const struct clientcert *c;
+
+    response->expiring_clients = arena_alloc(
+        arena, CLIENTCERTS_MAX * sizeof(response->expiring_clients[0]));
+    for (size_t i = 0;
+         (c = clientcerts_next(&stats->clients, &i,
+                               response->time_ms / 1000)) != nullptr;) {
+        Pawl__V1__StatsResponse__ClientCertificate *m =
+            arena_alloc(arena, sizeof(*m));
+
+        pawl__v1__stats_response__client_certificate__init(m);
+        m->name = arena_printf(arena, "%s", c->name);
+        m->expires = c->validity.expires;
+        response->expiring_clients[response->n_expiring_clients++] = m;
+    }
+}
+
 /* Returns NULL unless this member is receiving a snapshot. */
 static const char *snapshot_progress(const struct service *s,
                                      struct arena *arena)
@@ -374,6 +425,7 @@ static void add_condition(const struct member_stats *stats, struct arena *arena,
     }
     add_limits(stats, arena, response);
     add_clocks(stats, response);
+    add_expiring_clients(stats, arena, response);
     if (s->parts->peers != nullptr) {
         add_links(stats, arena, response);
         add_certificates(ports->client_tls, false, self->client_urls,
@@ -381,6 +433,8 @@ static void add_condition(const struct member_stats *stats, struct arena *arena,
         /* Members use TLS with each other, even with http:// URLs. */
         add_certificates(peers_tls(s->parts->peers), true, self->peer_urls,
                          self->n_peer_urls, arena, response);
+        add_trust(ports->client_tls, peers_tls(s->parts->peers), arena,
+                  response);
     }
 }
 
@@ -504,6 +558,10 @@ struct member_stats *stats_new(const struct service *s,
     stats->service = s;
     stats->waiters = waiters;
     stats->times.start_s = clock_wall_ms() / 1000;
+    if (s->parts->ports.client_tls != nullptr) {
+        tls_observe_clients(s->parts->ports.client_tls, record_client,
+                            &stats->clients);
+    }
     return stats;
 }
 
@@ -529,6 +587,12 @@ void stats_tick(struct member_stats *stats)
 
 void stats_free(struct member_stats *stats)
 {
+    struct tls *tls = stats->service->parts->ports.client_tls;
+
+    if (tls != nullptr) {
+        tls_observe_clients(tls, nullptr, nullptr);
+    }
+    clientcerts_release(&stats->clients);
     free(stats->links);
     free(stats);
 }

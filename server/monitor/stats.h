@@ -9,6 +9,7 @@
 #include "pawl.pb-c.h"
 #include "server/request/method.h"
 
+struct clientcerts;
 struct member_stats;
 /* The calls that wait for a lock on this member (server/locks/waiters.h). */
 struct waiters;
@@ -23,6 +24,8 @@ void stats_tick(struct member_stats *stats);
  * valid until the end of the event loop iteration. */
 Pawl__V1__StatsResponse *stats_of_self(const struct member_stats *stats,
                                        struct arena *arena);
+/* The client certificates that need renewal; stats owns them. */
+const struct clientcerts *stats_clientcerts(const struct member_stats *stats);
 /*
  * Returns a message, in the arena, that says what this member waits for before
  * it can serve reads, and its progress. It may be waiting for a snapshot, or

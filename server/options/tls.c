@@ -285,6 +285,12 @@ void tlsoptions_warn_of_urls(const struct tls *tls, const char *flag,
     size_t n;
     char **urls = url_list(list, &n);
 
+    if (tls_own_rejection(tls) != nullptr) {
+        log_line(LOG_WARN,
+                 "members with the same TLS settings will reject new "
+                 "connections with this member: %s",
+                 tls_own_rejection(tls));
+    }
     for (size_t i = 0; i < n; i++) {
         if ((always || url_uses_tls(urls[i])) &&
             !tls_is_for_url(tls, urls[i])) {

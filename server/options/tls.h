@@ -20,8 +20,9 @@ struct tls *tlsoptions_load(const struct options *o);
 
 /*
  * Logs a warning for each advertised URL in a list whose host the certificate
- * does not cover. flag is the flag of the certificate's file. With always,
- * http:// URLs are checked too, because the port uses TLS anyway.
+ * does not cover, and for tls_own_rejection(). flag is the flag of the
+ * certificate's file. With always, http:// URLs are checked too, because the
+ * port uses TLS anyway.
  */
 void tlsoptions_warn_of_urls(const struct tls *tls, const char *flag,
                              bool always, const char *list);

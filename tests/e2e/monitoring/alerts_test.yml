@@ -229,6 +229,9 @@ tests:
       - {series: 'pawl_member_lag_seconds{job="pawl", instance="a", member="b2"}', values: '5x14 60+60x4 0 6x10'}
       - {series: 'pawl_disk_stalled{job="pawl", instance="a"}', values: '0x18 1 0 1x10'}
       - {series: 'pawl_tls_reload_failed{job="pawl", instance="a"}', values: '0x15 1 1 1 1 0 1x10'}
+      - {series: 'pawl_tls_client_certificate_expiry_timestamp_seconds{job="pawl", instance="a"}', values: '0x20 9000x10'}
+      - {series: 'pawl_tls_client_certificate_expiry_timestamp_seconds{job="pawl", instance="b"}', values: '0x20 8000x10'}
+      - {series: 'pawl_tls_client_certificate_expiry_timestamp_seconds{job="pawl", instance="c"}', values: '0x31'}
       - {series: 'pawl_cluster_id_mismatch{job="pawl", instance="a"}', values: '0x20 1x10'}
       - {series: 'pawl_data_memory_bytes{job="pawl", instance="a"}', values: '89x20 91x10'}
       - {series: 'pawl_data_memory_quota_bytes{job="pawl", instance="a"}', values: '100x31'}
@@ -284,6 +287,15 @@ tests:
             exp_annotations:
               summary: "Member b2 lags by 6s"
               description: "The member is down, has a stalled disk, or cannot keep up with the leader. It may be unable to help form a quorum. Run `pawlctl doctor`."
+      - eval_time: 19m
+        alertname: PawlClientCertificateExpiresSoon
+      - eval_time: 30m
+        alertname: PawlClientCertificateExpiresSoon
+        exp_alerts:
+          - exp_labels: {job: pawl, severity: warning}
+            exp_annotations:
+              summary: "A client certificate expires soon"
+              description: "Run `pawlctl doctor` to find its user. Renew it with `pawlctl cert renew`, and deploy the new file to that client."
       - eval_time: 19m
         alertname: PawlCertificateReloadFailed
       - eval_time: 30m

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# test_certificates.sh - doctor, the alerts and the log agree on the certificates of a member: they
+# test_certificates.sh - doctor, the alerts and the log agree on the certificates of a member and its clients: they
 # are quiet about those that are renewed in time, and report the others.
 cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash
@@ -59,6 +59,30 @@ reports "31 days of a year remain" ''
 issue "-336 days" "29 days"
 reports "29 days remain" 'warning: .*server.crt on one expires in 2[89] days' PawlCertificateExpiresSoon
 check_equal "the log warns again, although no day has passed" 2 "$(n_warnings)"
+
+# ---- the certificates of clients -------------------------------------------------
+
+connects() { quietly ctl --cert "$1.crt" --key "$1.key" get a; } # USER
+client_expiry=pawl_tls_client_certificate_expiry_timestamp_seconds
+issue now "1 day"
+pawlctl cert client backup >>"$dir/certificates.log" && set_validity app ca "-334 days" "31 days" && connects app
+reports "a client has 31 days" ''
+check_metric pawl_tls_client_certificate_expiry_timestamp_seconds 'v == 0'
+set_validity app ca "-345 days" "20 days" && set_validity backup ca "-355 days" "10 days"
+connects app && connects backup && connects app
+reports "two clients need renewal" \
+    'warning: .* of app expires in (19|20) days; warning: .* of backup expires in (9|10) days' \
+    PawlClientCertificateExpiresSoon
+check_metric $client_expiry "v == $(date +%s -d "$(openssl x509 -enddate -noout -in backup.crt | cut -d = -f 2)")"
+check_equal "the log names a user once" 1 "$(grep -c "client certificate of 'app' expires" "$dir/one.log")"
+check "the metrics name no user" prints_no_line '"(app|backup)"' http /metrics
+pawlctl cert renew backup.crt >>"$dir/certificates.log" && connects backup
+reports "one is renewed" 'warning: .* of app expires in (19|20) days' PawlClientCertificateExpiresSoon
+pawlctl cert renew app.crt >>"$dir/certificates.log" && connects app
+reports "both are renewed" ''
+
+cp server.crt expired.crt && cp server.key expired.key && set_validity expired ca "-9 days" "-1 day"
+check "add-host rejects an expired certificate" fails_with 'has expired' pawlctl cert add-host expired.crt n9
 
 # ---- a bundle of CAs -------------------------------------------------------------
 

@@ -428,10 +428,16 @@ TEST(trusted_certificate_is_a_ca_only_for_its_uses,
 {
     struct cert ca = new_ca(), a = new_client(&ca, "a", "a");
     X509 *x = parse(ca.certificate);
-    char *file = write_file(""), *error;
-    FILE *out = fopen(file, "w");
-    struct tls *s;
+    char *file = write_file(ca.certificate), *error;
+    FILE *out;
+    struct tls *s = new_tls(&(struct tls_config){.check = TLS_CHECK_CA,
+                                                 .cert = a.certificate,
+                                                 .key = a.key,
+                                                 .ca_file = file});
+    struct pair open;
 
+    run_handshake(&open, s, s, "a");
+    out = fopen(file, "w");
     if (trust_settings[_i].trusted != 0) {
         X509_add1_trust_object(x, OBJ_nid2obj(trust_settings[_i].trusted));
     }
@@ -439,13 +445,12 @@ TEST(trusted_certificate_is_a_ca_only_for_its_uses,
         X509_add1_reject_object(x, OBJ_nid2obj(trust_settings[_i].rejected));
     }
     ck_assert(PEM_write_X509_AUX(out, x) == 1 && fclose(out) == 0);
-    s = new_tls(&(struct tls_config){.check = TLS_CHECK_CA,
-                                     .cert = a.certificate,
-                                     .key = a.key,
-                                     .ca_file = file});
+    ck_assert_int_eq(chmod(file, 0400), 0); /* its size may be the same */
     error = try_client(s, &a);
     ck_assert_int_eq(error == nullptr, trust_settings[_i].ok);
     ck_assert(error == nullptr || strstr(error, "trust settings") != nullptr);
+    ck_assert_int_eq(tls_check_again(open.server), trust_settings[_i].ok);
+    pair_release(&open);
     free(error);
     tls_context_free(s);
     remove_file(file);
