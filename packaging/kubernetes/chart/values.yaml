@@ -48,7 +48,7 @@ tls:
 
 # RBAC users. Each one gets a client certificate in the Secret pawl-user-NAME, and permissions
 # on key prefixes. Adding the first user enables authentication. Each upgrade gives a listed
-# user's role exactly these permissions.
+# user's role exactly these permissions, and deletes a user that was removed from this list.
 users: {}
 #  shop:
 #    readwrite: [/shop/]

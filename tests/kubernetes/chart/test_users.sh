@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# test_users.sh - one upgrade adds many users.
+# test_users.sh - one upgrade adds many users, another removes one, and a rollback restores it.
 . tests/kubernetes/chart/release.bash
 
 {
@@ -22,3 +22,11 @@ check "a prefix in the lists read and write can be written" ctl_as both put /bot
 check "it can be read" ctl_as both get /both/k
 # shellcheck disable=SC2016
 check "a prefix is taken literally" ctl_as both put '/$(PAWLCTL_KEY) x/k' v
+
+echo 'users: {app20: null, both: {write: []}}' >fewer.yaml
+step "a user and a permission are removed" helm upgrade pawl "$chart" --reset-then-reuse-values -f fewer.yaml
+check "the user is deleted" fails ctl_as app20 put /app20/k v
+check "the permission is revoked" prints_line "permission denied" ctl_as both put /both/k v
+step "the upgrade is rolled back" helm rollback pawl
+check "the user is back" ctl_as app20 put /app20/k v
+check "so is the permission" ctl_as both put /both/k v

@@ -64,11 +64,33 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  {{- include "pawl.hook" (list . "-users" "post-install,post-upgrade") | nindent 2 }}
+  {{- include "pawl.hook" (list . "-users" "post-install,post-upgrade,post-rollback") | nindent 2 }}
     argocd.argoproj.io/hook: PostSync
 spec:
   template:
     {{- include "pawl.commands" (list . "users" (list $words (list "auth" "enable"))) | nindent 4 }}
+{{- end }}
+
+{{- $removed := list }}
+{{- range dig "data" "users" "" (lookup "v1" "ConfigMap" .Release.Namespace (print $name "-members")) | splitList "," | compact }}
+{{- if not (hasKey $.Values.users .) }}{{ $removed = append $removed . }}{{ end }}
+{{- end }}
+{{- if $removed }}
+{{- /* `user delete` fails for a missing user, so the users are provisioned first. */}}
+{{- $commands := list (concat (list "user" "provision") $removed) }}
+{{- range $removed }}{{ $commands = append $commands (list "user" "delete" .) }}{{ end }}
+---
+# This hook runs while the ConfigMap still lists the removed users, so a failed upgrade does not
+# forget them.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  {{- include "pawl.hook" (list . "-remove-users" "pre-upgrade") | nindent 2 }}
+spec:
+  backoffLimit: 2
+  activeDeadlineSeconds: 270
+  template:
+    {{- include "pawl.commands" (list . "users" $commands) | nindent 4 }}
 {{- end }}
 
 {{- if .Values.backup.claim }}

@@ -14,3 +14,7 @@ data:
   # Only the chart's hook reads these two values, to learn the counts before a change.
   replicas: {{ quote .Values.replicas }}
   readReplicas: {{ quote .Values.readReplicas }}
+  {{- with .Values.users }}
+  # The next upgrade deletes those of these users that its values no longer list.
+  users: {{ keys . | sortAlpha | join "," | quote }}
+  {{- end }}
