@@ -39,7 +39,8 @@ exec sh -c "\${2//\/etc\/pawl/$dir/\$1}"
 END
 chmod +x "$dir/bin/ssh"
 run "$(guide deploy/tls.md 'Set up mTLS' | on_loopback)" || exit
-cp "$dir"/ca/{ca.crt,root.crt,root.key} "$dir/127.0.1.1"
+run 'pawlctl cert client app && pawlctl cert client backup' || exit
+cp "$dir"/ca/{ca.crt,app.crt,app.key} "$dir/127.0.1.1"
 cp -r "$dir/ca" "$dir/old"
 
 # n1 also advertises the address that the certificate will get later.
@@ -48,7 +49,7 @@ url() { echo "https://127.0.0.$1:${ports[${2:-0}]}"; }
 echo "n1=$(url 1 1),n2=$(url 2 1),n3=$(url 3 1)" >"$dir/members"
 for n in 1 2 3; do
     etc=$dir/127.0.0.$n
-    cp "$dir"/ca/{ca.crt,ca.crl,server.crt,server.key} "$etc"
+    cp "$dir"/ca/{ca.crt,ca.crl,server.crt,server.key,backup.crt} "$etc"
     peer=$([ "$n" -eq 3 ] && echo peer || echo server)
     member_flags=(--cert-file "$etc/server.crt" --key-file "$etc/server.key"
         --trusted-ca-file "$etc/ca.crt" --client-crl-file "$etc/ca.crl"
@@ -59,8 +60,8 @@ for n in 1 2 3; do
     fi
     member_start "$dir" pawld "n$n" "$(url "$n")$([ "$n" -ne 1 ] || echo ",$(url 4)")" "$(url "$n" 1)"
 done
-export PAWLCTL_CACERT=$dir/127.0.1.1/ca.crt PAWLCTL_CERT=$dir/127.0.1.1/root.crt
-export PAWLCTL_KEY=$dir/127.0.1.1/root.key
+export PAWLCTL_CACERT=$dir/127.0.1.1/ca.crt PAWLCTL_CERT=$dir/127.0.1.1/app.crt
+export PAWLCTL_KEY=$dir/127.0.1.1/app.key
 use_endpoints "$(url 1),$(url 2),$(url 3)"
 
 until_true is_healthy || exit
@@ -102,6 +103,9 @@ check "renew" change 'Renew certificates' 1
 check "a member has the new file" exits_with 1 differ cmp "$dir/before.crt" "$dir/127.0.0.1/server.crt"
 check "writes go on" writes_go_on
 
+chmod 400 "$dir/127.0.1.1/app.key" && run 'send app.key 127.0.1.1'
+check "a key that is sent stays private" prints_exactly 400 stat -c %a "$PAWLCTL_KEY"
+
 # ---- revoke a client ----------------------------------------------------------
 # A watch of curl ends with its connection. It has the certificate from before a renewal.
 # curl_watch USER DIRECTORY: creates the file closed-USER at its end
@@ -136,13 +140,13 @@ check "openssl accepts the list" grep -q 'certificate revoked' <(cd "$dir/ca" &&
 # ---- replace the CA -----------------------------------------------------------
 check "trust both CAs" change 'Replace the CA' 1
 check "writes go on" writes_go_on
-check "sign with the new CA" change 'Replace the CA' 3
+check "sign with the new CA" change 'Renew certificates' 1
 run 'pawlctl cert renew peer.crt && send peer.crt 127.0.0.3'
 check "writes go on" writes_go_on
 check "the old CA still counts" until_true quietly old_client_reads root
 check "its revocations too" old_client_is_rejected alice 'as revoked'
 check "its connections stay" test ! -e "$dir/closed-root"
-check "drop the old CA" change 'Replace the CA' 4
+check "drop the old CA" change 'Replace the CA' 3
 check "its connections are closed" until_true test -e "$dir/closed-root"
 check "its certificates are rejected" old_client_is_rejected root 'does not trust the CA'
 check "writes go on" writes_go_on
