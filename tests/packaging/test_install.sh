@@ -120,7 +120,7 @@ configure() { on "$1" "NAME=$1 ADDRESS=10.0.0.${1#n}; $(guide deploy/install.md 
 passes_health_check() { on laptop "$(guide operate/upgrading.md 'Check the restarted member')"; }
 result_is() { on laptop "[ \$(pawlctl get app/result --print-value-only) = $1 ]"; }
 
-check "the workstation gets pawl" on laptop "cd /src; $(guide deploy/install.md "${get[@]}")"
+check "the workstation gets pawl" on laptop "cd $files_dir; $(guide deploy/install.md "${get[@]}")"
 check "certificates" on laptop "$(guide deploy/install.md '2. Create the certificates')"
 for name in n1 n2 n3; do
     deliver "$name"
@@ -158,7 +158,7 @@ check "a member has pawl-salvage" on n2 'pawl-salvage --version'
 
 # ---- upgrade, watchdog, exit statuses -------------------------------------------
 # The same version: dpkg runs the same scripts for it as for a newer one.
-check "the new version" on laptop "cd /src; $(guide operate/upgrading.md "$upgrading")"
+check "the new version" on laptop "cd $files_dir; $(guide operate/upgrading.md "$upgrading")"
 upgrade="cd $files_dir; $(guide operate/upgrading.md "$upgrading" 2 | sed 's/ -y/& --reinstall/')"
 check "an upgrade restarts the member" on n1 "
     before=\$(systemctl show -p InvocationID pawld)
@@ -215,7 +215,7 @@ check "the restored cluster has the old value" until_true result_is 42
 
 # The flags of n2 no longer give the id of the cluster.
 on n2 'systemctl stop pawld; rm -r /var/lib/pawl'
-check "n2 has lost its data, and joins again" on n2 "$(guide operate/machines.md 'At the same address')"
+check "n2 has lost its data, and joins again" on n2 "$(guide operate/machines.md 'At the same address' 2)"
 check "doctor finds no problem there" until_true on n2 "$(guide deploy/install.md 'Troubleshooting')"
 
 # ---- the unit of Debian's etcd --------------------------------------------------

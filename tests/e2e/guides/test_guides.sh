@@ -2,7 +2,7 @@
 # test_guides.sh - follows the guides in the order of a reader, with the commands that it
 # reads from them, on a cluster with TLS and users. One reader begins with install.md, and
 # another one with an etcd and migrating.md. Both go on with monitoring.md. The first one
-# adds and changes the cluster secret; the second one renews the certificates and restores a backup.
+# adds and changes the cluster secret, and replaces machines; the second one renews the certificates and restores a backup.
 #
 # Needs root.
 # shellcheck disable=SC2016 # the scripts in quotes run on the machines
@@ -167,25 +167,62 @@ renew_and_restore() {
 
 replace_the_ca() {
     local part
-    for part in 'Replace the CA'{,' 2',' 3'} 'Renew certificates 2' 'Replace the CA '{4,2}; do
+    for part in 'Replace the CA'{,' 2'} 'Renew certificates'{,' 2'} 'Replace the CA '{3,2}; do
         step "$part" as_root "$(block operate/certificates 'Before you begin')
             clients=
             $(block operate/certificates "$part")"
-        [ "$part" != 'Replace the CA 3' ] ||
-            step "the other users are renewed" as_root 'pawlctl cert renew anna.crt app.crt'
+        [ "$part" != 'Renew certificates' ] ||
+            step "the other users are renewed" as_root 'pawlctl cert renew anna.crt'
     done
     step "Prometheus's files work with the new CA" until_true on prometheus 'cd /etc/prometheus/pawl &&
         curl -sf --cacert ca.crt --cert prometheus.crt --key prometheus.key https://10.0.0.1:2379/metrics'
-    step "so do the files for new members" as_root \
-        'cmp ca.crt member/ca.crt && env openssl verify -CAfile ca.crt member/server.crt member/backup.crt'
+}
+
+# The application has the settings that install.md gives it. /etc/hosts stands in for DNS.
+application() { # ARGUMENTS
+    on laptop "export $(sed -n 's/^    \(PAWLCTL_\)/\1/p' docs/deploy/install.md | xargs); pawlctl $1"
+}
+set_dns() { on laptop "echo multi on >/etc/host.conf; printf '10.0.0.%s pawl.example.org\n' $* >/etc/hosts"; } # N...
+
+replace_machines() {
+    set_dns 1 2 3
+    as_root 'install -D -t /etc/pawl ca.crt app.crt app.key'
+    step "the application connects by the DNS name" application 'get app/result'
+    step "a certificate is revoked" as_root "pawlctl cert client alice
+        $(block operate/certificates 'Before you begin'; block operate/certificates 'Revoke a certificate')"
+
+    on n3 'systemctl stop pawld; rm -r /var/lib/pawl /etc/pawl'
+    step "the files for a machine at the same address" as_root "$(block operate/machines 'At the same address')"
+    step "it is installed" configure n3
+    step "it starts" on n3 "$(block operate/machines 'At the same address 2')"
+    step "it joins" until_true as_root 'pawlctl --endpoints 10.0.0.3:2379 put app/joined 1'
+    step "it rejects the revoked certificate" prints_on revoked laptop \
+        'cd pawl; . ./env; pawlctl --endpoints 10.0.0.3:2379 --cert alice.crt --key alice.key --command-timeout 5s get a'
+    step "it is a voter" until_true lists_voters n1 n2 n3
+
+    step "the files for a machine at a new address" as_root "$(block operate/machines 'At a new address')"
+    step "it is installed" configure n4
+    step "it starts" on n4 "$(block operate/machines 'At a new address 2')"
+    step "it replaces n3" until_true lists_voters n1 n2 n4
+    step "the others list it" as_root "$(block operate/machines 'At a new address 3')"
+    step "n2 has it in its settings" on n2 'grep ^PAWL_INITIAL_CLUSTER=.*n4=https://10.0.0.4:2380 /etc/pawl/pawld.env'
+    set_dns 4
+    step "the application reaches it by the DNS name" application 'get app/result'
+    step "doctor finds no problem" until_true as_root 'pawlctl doctor'
+}
+
+lists_voters() { # NAME...
+    as_root "[ \"\$(pawlctl member list | awk -F ', ' '{ print \$3 (\$6 == \"true\") }' | sort | xargs)\" = '${*/%/0}' ]"
 }
 
 reader=install.md
-boot laptop n1 n2 n3 prometheus
+boot laptop n1 n2 n3 n4 prometheus
 begin_with_nothing
 use_and_monitor
 replace_the_ca
 add_and_change_the_secret
+on n1 'cp $MACHINES/10.0.0.100/pawl/member/cluster-secret /etc/pawl; systemctl restart pawld'
+replace_machines
 power_off
 rm -r "$dir"/10.0.0.*
 

@@ -80,7 +80,7 @@ boot() {
     for name; do
         boot_one "$name" || exit
     done
-    on laptop 'mkdir -p build/deb; touch build/deb/pawl-{server,client}_1.deb'
+    on laptop 'touch pawl-{server,client}_1.deb'
 }
 
 power_off() {
