@@ -1,6 +1,7 @@
 /*
  * test_tls.c - TLS between two sessions, without sockets.
  */
+#include <fcntl.h>
 #include <openssl/pem.h>
 #include <openssl/ssl.h>
 #include <stdio.h>
@@ -592,6 +593,29 @@ TEST(new_connections_use_changed_files_once_they_are_complete)
     remove_file(key);
     cert_release(&old);
     cert_release(&new);
+}
+
+TEST(repair_is_noticed_although_size_and_time_stay_the_same)
+{
+    struct cert a = new_identity("a");
+    char *cert = write_file(a.certificate), *key = write_file(a.key);
+    struct tls *t =
+        new_tls(&(struct tls_config){.cert_file = cert, .key_file = key});
+    const struct timespec times[2] = {{.tv_sec = 1}, {.tv_sec = 1}};
+    int fd = open(key, O_WRONLY);
+
+    for (int is_repaired = 0; is_repaired < 2; is_repaired++) {
+        ck_assert_int_eq(pwrite(fd, is_repaired ? "-" : " ", 1, 0), 1);
+        ck_assert_int_eq(futimens(fd, times), 0);
+        tls_read_files(t);
+        ck_assert(tls_refresh(t));
+        ck_assert_int_eq(tls_reload_error(t) == nullptr, is_repaired);
+    }
+    close(fd);
+    tls_context_free(t);
+    remove_file(cert);
+    remove_file(key);
+    cert_release(&a);
 }
 
 /* A file that has become unreadable would otherwise go unnoticed until the next
