@@ -32,44 +32,6 @@ struct tls_validity tls_validity_of(const X509 *cert)
         expires, expires - tls_seconds_of(X509_get0_notBefore(cert))};
 }
 
-unsigned long tls_last_error_code(void)
-{
-    unsigned long error = ERR_peek_last_error();
-
-#ifdef SSL_R_RECORD_LAYER_FAILURE
-    /* Since OpenSSL 3.2, this general error follows the specific one. */
-    if (ERR_GET_REASON(error) == SSL_R_RECORD_LAYER_FAILURE) {
-        return ERR_peek_error();
-    }
-#endif
-    return error;
-}
-
-const char *tls_last_error(void)
-{
-    unsigned long error = tls_last_error_code();
-    const char *text = ERR_reason_error_string(error);
-
-    if (ERR_GET_LIB(error) == ERR_LIB_X509 &&
-        (ERR_GET_REASON(error) == X509_R_KEY_VALUES_MISMATCH ||
-         ERR_GET_REASON(error) == X509_R_KEY_TYPE_MISMATCH)) {
-        return "the private key does not match the certificate";
-    }
-    return text != nullptr ? text : "unknown error";
-}
-
-bool tls_use_pair(SSL_CTX *ctx, const struct tls_part *pair)
-{
-    bool ok = pair->certs == nullptr ||
-              SSL_CTX_use_certificate(ctx, sk_X509_value(pair->certs, 0)) == 1;
-
-    for (int i = 1; ok && i < sk_X509_num(pair->certs); i++) {
-        ok = SSL_CTX_add1_chain_cert(ctx, sk_X509_value(pair->certs, i)) == 1;
-    }
-    return ok && (pair->key == nullptr ||
-                  SSL_CTX_use_PrivateKey(ctx, pair->key) == 1);
-}
-
 /* Adds the CAs and the revocation lists of part. */
 static bool use_trust(SSL_CTX *ctx, const struct tls_part *part)
 {

@@ -212,6 +212,18 @@ static char *read_source(struct tls_part *p, const char *file, const char *text,
 
 /* ---- all files ----------------------------------------------------------- */
 
+bool tls_use_pair(SSL_CTX *ctx, const struct tls_part *pair)
+{
+    bool ok = pair->certs == nullptr ||
+              SSL_CTX_use_certificate(ctx, sk_X509_value(pair->certs, 0)) == 1;
+
+    for (int i = 1; ok && i < sk_X509_num(pair->certs); i++) {
+        ok = SSL_CTX_add1_chain_cert(ctx, sk_X509_value(pair->certs, i)) == 1;
+    }
+    return ok && (pair->key == nullptr ||
+                  SSL_CTX_use_PrivateKey(ctx, pair->key) == 1);
+}
+
 /* The certificate is tried out here, because OpenSSL rejects a weak one only
  * when a context gets it. cert and key are indexes into t->files. */
 static char *read_pair(const struct tls *t, struct tls_part *p, int cert,
@@ -234,7 +246,7 @@ static char *read_pair(const struct tls *t, struct tls_part *p, int cert,
     if (trial == nullptr) {
         return tls_setup_error();
     }
-    tls_set_chain_rules(trial);
+    SSL_CTX_set_security_level(trial, TLS_SECURITY_LEVEL);
     if (!tls_use_pair(trial, p)) {
         error = error_in(t->files[cert], mem_strdup(tls_last_error()));
     }
@@ -282,6 +294,9 @@ char *tls_read_parts(const struct tls *t, struct tls_parts *parts)
     struct tls_part new = {};
     char *first = nullptr, *error;
 
+    if (tls_is_shut_down()) {
+        return tls_setup_error();
+    }
     error = read_pair(t, &new, CERT_FILE, KEY_FILE);
     update(&parts->pair, &new, error, &first);
     if (t->files[CLIENT_CERT_FILE] != nullptr) {

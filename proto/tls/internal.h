@@ -11,6 +11,9 @@
 
 #include "proto/tls/tls.h"
 
+/* Accept keys of 1024 bits and more, and no signatures with SHA-1. */
+#define TLS_SECURITY_LEVEL 1
+
 /* The metadata by which a change of a file is detected. */
 struct file_state {
     dev_t device;
@@ -99,6 +102,17 @@ struct tls {
  */
 const char *tls_expected_host(const SSL *ssl);
 
+/* ---- error.c ------------------------------------------------------------- */
+
+/* The text of OpenSSL's last error, such as "no start line". */
+const char *tls_last_error(void);
+/* The same error as one of OpenSSL's codes. */
+unsigned long tls_last_error_code(void);
+/* Why OpenSSL could not create an object. The caller frees the result. */
+char *tls_setup_error(void);
+/* Has OpenSSL's exit handler run? It must not be used then. */
+bool tls_is_shut_down(void);
+
 /* ---- files.c ------------------------------------------------------------- */
 
 /*
@@ -107,6 +121,8 @@ const char *tls_expected_host(const SSL *ssl);
  */
 char *tls_read_parts(const struct tls *t, struct tls_parts *parts);
 void tls_part_release(struct tls_part *p);
+/* Gives ctx a chain and its key. Returns false if OpenSSL rejects them. */
+bool tls_use_pair(SSL_CTX *ctx, const struct tls_part *pair);
 
 /* ---- digest.c ------------------------------------------------------------ */
 
@@ -114,17 +130,11 @@ struct tls_digests tls_digest_parts(const struct tls_parts *parts);
 
 /* ---- context.c ----------------------------------------------------------- */
 
-/* Gives ctx a chain and its key. Returns false if OpenSSL rejects them. */
-bool tls_use_pair(SSL_CTX *ctx, const struct tls_part *pair);
 struct tls_validity tls_validity_of(const X509 *cert);
 /* Returns seconds since 1970, or 0 if the time is malformed. */
 int64_t tls_seconds_of(const ASN1_TIME *time);
 /* Call this before each new session. */
 void tls_reload_changed_files(struct tls *t);
-/* The text of OpenSSL's last error, such as "no start line". */
-const char *tls_last_error(void);
-/* The same error as one of OpenSSL's codes. */
-unsigned long tls_last_error_code(void);
 
 /* ---- verify.c ------------------------------------------------------------ */
 
@@ -177,8 +187,6 @@ BIO_METHOD *tls_new_bio_method(void);
 /* Returns a sentence that begins with subject, and explains a result of a
  * verification. The caller frees it. */
 char *tls_describe_rejection(const char *subject, long verified);
-/* Why OpenSSL could not create an object. The caller frees the result. */
-char *tls_setup_error(void);
 
 /* The protocol that identifies a peer port, in ALPN's wire format. */
 #define TLS_ALPN_PEER_PORT "\x09pawl-peer"

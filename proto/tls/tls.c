@@ -171,19 +171,6 @@ void tls_disable_exit_handler(void)
     (void)OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, nullptr);
 }
 
-static bool is_shut_down(void)
-{
-    return OPENSSL_init_crypto(0, nullptr) != 1;
-}
-
-char *tls_setup_error(void)
-{
-    return mem_printf("cannot set up TLS: %s",
-                      is_shut_down() ? "OpenSSL has been shut down, because "
-                                       "the program is exiting; see libpawl(3)"
-                                     : tls_last_error());
-}
-
 /* ---- sessions ------------------------------------------------------------ */
 
 /*
@@ -207,7 +194,7 @@ static struct tls_session *new_session(struct tls *t, bool is_client)
     BIO *bio;
 
     s->owner = t;
-    if (is_shut_down()) {
+    if (tls_is_shut_down()) {
         s->error = tls_setup_error();
         return s;
     }
@@ -440,7 +427,7 @@ static bool continue_handshake(struct tls_session *s)
     X509 *cert;
     int n;
 
-    if (is_shut_down()) {
+    if (tls_is_shut_down()) {
         s->error = tls_setup_error();
         return false;
     }

@@ -205,8 +205,7 @@ void tls_set_chain_rules(SSL_CTX *ctx)
 {
     X509_VERIFY_PARAM *rules = SSL_CTX_get0_param(ctx);
 
-    /* Accept keys of 1024 bits and more, and no signatures with SHA-1. */
-    SSL_CTX_set_security_level(ctx, 1);
+    SSL_CTX_set_security_level(ctx, TLS_SECURITY_LEVEL);
     X509_STORE_set_get_issuer(SSL_CTX_get_cert_store(ctx), find_issuer);
     /* Each certificate of the CA file is trusted, not only a root. */
     X509_VERIFY_PARAM_set_flags(rules, X509_V_FLAG_PARTIAL_CHAIN);
