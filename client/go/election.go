@@ -39,6 +39,9 @@ func (c *Client) Lead(ctx context.Context, name, value string, f func(context.Co
 	}
 }
 
+// reservedPrefix is the prefix of the values that pawl itself writes to a lock key.
+const reservedPrefix = "pawl-lock: "
+
 // Proclaim changes the leader's value with a fenced write. The token does not change. When
 // [Client.Lead] campaigns again, it uses the original value.
 func (l *Lock) Proclaim(ctx context.Context, value string) error {

@@ -77,6 +77,7 @@ var (
 	errLeaseGone   = fmt.Errorf("%w: the lease expired or was revoked", ErrLockLost)
 	errUnconfirmed = fmt.Errorf("%w: timed out confirming that the lock key still exists", ErrLockLost)
 	errKeyGone     = fmt.Errorf("%w: the lock key was deleted", ErrLockLost)
+	errRejected    = fmt.Errorf("%w: the cluster rejected the fencing token", ErrLockLost)
 	// errDisowned ends a lease without revoking it, because a copy of this process may be using it.
 	errDisowned = fmt.Errorf("%w: the lease may belong to another process", ErrLockLost)
 )
@@ -189,9 +190,6 @@ func (l *lease) check(t time.Duration) {
 func (l *lease) remaining() (time.Duration, error) {
 	l.client.leases.mu.Lock()
 	defer l.client.leases.mu.Unlock()
-	if l.keyState != nil && l.keyState.status == keyMissing {
-		l.end(errKeyGone) // The caller must not wait for explainLoss.
-	}
 	t := now()
 	l.check(t)
 	return l.validUntil() - t, context.Cause(l.ctx)

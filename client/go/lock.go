@@ -263,13 +263,6 @@ func (w *waiter) awaitGrant(ctx context.Context) (*Lock, error) {
 	}
 }
 
-// rejected marks the lock as lost after the cluster has rejected its token. It first waits
-// briefly for a Subscribe report, because only the report says why a lock was broken.
-func (l *Lock) rejected() {
-	sleep(l.lease.ctx, min(l.client.timeout/10, 250*time.Millisecond))
-	l.lease.end(fmt.Errorf("%w: the cluster rejected the fencing token", ErrLockLost))
-}
-
 // A LockKey is a holder or a waiter of a lock.
 type LockKey struct {
 	Token int64

@@ -138,7 +138,6 @@ type changesRequest struct {
 	message
 	Key    []byte `protobuf:"bytes,1,opt,name=key,proto3"`
 	Before int64  `protobuf:"varint,2,opt,name=before,proto3"`
-	Limit  int64  `protobuf:"varint,3,opt,name=limit,proto3"`
 }
 
 type change struct {

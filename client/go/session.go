@@ -108,7 +108,7 @@ func write[T any, R response[T]](ctx context.Context, w *writer, method string, 
 		}
 		out, err := call[T, R](ctx, c, r)
 		if w.lock != nil && isNamed(err, "FENCED") {
-			w.lock.rejected()
+			w.lock.lease.end(errRejected)
 		}
 		// ErrMaybeApplied never matches an error name, so such a write is not resent: a new
 		// session could apply it again.

@@ -2,7 +2,6 @@ package pawl
 
 import (
 	"fmt"
-	"strings"
 	"time"
 
 	"google.golang.org/grpc"
@@ -10,19 +9,17 @@ import (
 
 // A keyStatus is the status of a lease's key in a lock's queue.
 //
-//	             Acquire              report "holds"              not in a stream's list
-//	keyUnqueued --------> keyWaiting ---------------> keyGranted -----------------------> keyMissing
+//	             Acquire              report "holds"
+//	keyUnqueued --------> keyWaiting ---------------> keyGranted
 //
-// Each Acquire response selects one of the first three states, so a free lock is granted
-// immediately. Only a key whose Lock has been returned becomes keyMissing. Any other deletion
-// ends the lease instead.
+// Each Acquire response selects one of these states, so a free lock is granted immediately. A
+// deletion of the key ends the lease.
 type keyStatus int
 
 const (
 	keyUnqueued keyStatus = iota // Acquire has not returned a key.
 	keyWaiting                   // The key is in the queue, and no grant has arrived.
 	keyGranted                   // The key holds the lock.
-	keyMissing                   // The key was deleted, and explainLoss is looking up the reason.
 )
 
 // A keyState is what the client knows about a lease's key in a lock's queue. The Acquire
@@ -36,9 +33,6 @@ type keyState struct {
 	queuedAt    time.Duration // when the Acquire response arrived
 	status      keyStatus
 }
-
-// reservedPrefix is the prefix of the values that pawl itself writes to a lock key.
-const reservedPrefix = "pawl-lock: "
 
 // expectReports marks l as the lease of a lock. It must be called before Acquire.
 func (l *lease) expectReports() {
@@ -114,21 +108,14 @@ func (l *lease) isQueued() bool { return l.keyState != nil && l.keyState.status 
 // report. The caller must hold leases.mu.
 func (l *lease) applyReport() {
 	p := l.keyState
-	if !l.isQueued() || p.status == keyMissing || l.ctx.Err() != nil {
+	if !l.isQueued() {
 		return
 	}
-	report := p.reports[p.token]
-	if report == nil {
-		isMissingFromList := p.token <= l.client.leases.listed
-		if isMissingFromList && l.isTimed { // Only a holder needs the reason.
-			p.status = keyMissing
-			go l.explainLoss(p.key)
-		} else if isMissingFromList {
+	switch report := p.reports[p.token]; {
+	case report == nil:
+		if isMissingFromList := p.token <= l.client.leases.listed; isMissingFromList {
 			l.end(errKeyGone)
 		}
-		return
-	}
-	switch {
 	case report.Ended && len(report.Reason) == 0:
 		l.end(errKeyGone)
 	case report.Ended:
@@ -136,21 +123,6 @@ func (l *lease) applyReport() {
 	case report.Holds && p.status == keyWaiting:
 		p.status, p.holderToken = keyGranted, report.HolderToken
 		l.changed.raise()
-	}
-}
-
-// explainLoss marks a lock as lost whose key was deleted while no stream was open. It first
-// asks the member that has just responded, with a short timeout, why the lock was broken.
-func (l *lease) explainLoss(key string) {
-	defer l.end(errKeyGone)
-	timer := time.AfterFunc(min(l.client.timeout/3, l.ttl/10), func() { l.end(errKeyGone) })
-	defer timer.Stop()
-	in := &changesRequest{Key: []byte(key), Limit: 1}
-	out, err := call[changesResponse](l.ctx, l.client, request{method: "/pawl.v1.History/Changes", in: in, class: classLeases})
-	if err == nil && len(out.Changes) > 0 && out.Changes[0].Deleted {
-		if text, ok := strings.CutPrefix(string(out.Changes[0].Kv.GetValue()), reservedPrefix); ok {
-			l.end(fmt.Errorf("%w: %s", ErrLockLost, text))
-		}
 	}
 }
 
