@@ -4,7 +4,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"log/slog"
+	"maps"
 	"math/rand/v2"
+	"runtime"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -20,6 +25,7 @@ type Client struct {
 
 	ctx        context.Context // cancelled with ErrClosed or ErrClusterIDMismatch
 	end        context.CancelCauseFunc
+	closing    sync.Once
 	clusterID  atomic.Uint64 // 0 until the first response
 	isPawl     atomic.Bool   // A response has shown that the cluster is not etcd.
 	token      shared[string]
@@ -85,18 +91,60 @@ func (c *Client) configure(cfg Config) (err error) {
 	return err
 }
 
-// Close releases the client's locks and registered keys, cancels its views and calls, and
-// closes its connections. It gives up if the cluster confirms no release for [Config.Timeout],
-// in which case the remaining locks expire. The error is always nil.
+// Close rejects further calls, cancels the client's views and pending calls, and deletes its
+// registered keys. It cancels the contexts of its locks, and waits up to [Config.Timeout] for the
+// program to release them. A lock that is still held is then logged, and is renewed until it is
+// released or the process exits. The connections are closed after the last lock.
 //
-// If a function of [Client.WithLock] or [Client.Lead] is running, Close cancels its context, and
-// releases its lock when it has returned. If that takes longer than Config.Timeout, as it does
-// when the function itself calls Close, the lock is left to expire.
+// A lock of a closed client counts as released once the program can reach neither the [Lock] nor
+// its context. Close requests garbage collections to detect this.
+//
+// If the cluster confirms no release for Config.Timeout, the remaining keys expire. The error is
+// always nil.
 func (c *Client) Close() error {
-	c.leases.mu.Lock() // No lease is added from now on: see keep.
-	c.end(ErrClosed)
-	c.leases.mu.Unlock()
-	c.leases.unrevoked.Wait()
-	c.links.close()
+	c.closing.Do(func() {
+		all := c.terminate(ErrClosed)
+		go c.finish(all)
+		ctx, cancel := context.WithTimeout(context.Background(), c.timeout)
+		defer cancel()
+		for _, l := range all {
+			select {
+			case <-l.ctx.Done():
+			case <-ctx.Done():
+			}
+			if l.ctx.Err() == nil {
+				slog.Error("pawl: the client is closed, but a lock stays held until the program releases it", "name", l.keyState.name)
+			} else {
+				<-l.done
+			}
+		}
+	})
 	return nil
+}
+
+// terminate rejects further work, ends all leases except those of locks in use, and returns the
+// client's leases. None is added afterwards: see keep.
+func (c *Client) terminate(cause error) []*lease {
+	c.leases.mu.Lock()
+	defer c.leases.mu.Unlock()
+	c.end(cause)
+	for _, l := range c.leases.byID {
+		l.check(now())
+	}
+	return slices.Collect(maps.Values(c.leases.byID))
+}
+
+// finish stops the engine after the last lease of a closed client. While a lock is in use, it
+// requests garbage collections, because an idle process would not find an unreachable lock.
+func (c *Client) finish(all []*lease) {
+	interval := 10 * time.Millisecond
+	for _, l := range all {
+		for ; sleep(l.ctx, interval); interval = min(2*interval, time.Minute) {
+			runtime.GC()
+		}
+	}
+	for _, l := range all {
+		<-l.done
+	}
+	c.links.close()
 }

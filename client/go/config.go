@@ -41,8 +41,8 @@ type Config struct {
 	User, Password string
 	// Etcd is an existing etcd client. If it is set, its endpoints, credentials and dial
 	// options are used, and all other fields except Timeout are ignored. It must stay open as
-	// long as the [Client], which does not close it. Its KV must not be replaced, for example
-	// by a namespace wrapper.
+	// long as the [Client] and its locks, and the Client does not close it. Its KV must not be
+	// replaced, for example by a namespace wrapper.
 	Etcd *clientv3.Client
 }
 

@@ -38,8 +38,7 @@ type leases struct {
 	wake      signal // wakes renewLeases
 	queueing  semaphore
 	revoking  semaphore
-	revokedAt atomic.Int64   // when a member last confirmed a revocation
-	unrevoked sync.WaitGroup // counts the leases whose done channel is still open
+	revokedAt atomic.Int64 // when a member last confirmed a revocation
 
 	mu            sync.Mutex
 	byID          map[int64]*lease
@@ -58,7 +57,10 @@ type lease struct {
 	ttl     time.Duration // how long the lease counts as valid after a renewal was sent
 	ctx     context.Context
 	end     context.CancelCauseFunc
-	changed signal // raised when the lease is renewed or becomes invalid, or its lock is granted
+	changed signal // raised when the lease is renewed or becomes invalid, or its lock is granted or released
+
+	isInUse   atomic.Bool             // The program has a reference to the lease's Lock, and has not released it.
+	interrupt context.CancelCauseFunc // cancels the context of that Lock; set before isInUse
 
 	done      chan struct{} // closed after the revocation
 	revokeErr error         // may be read after done is closed
@@ -69,7 +71,6 @@ type lease struct {
 	isRenewing bool          // A renewal is in flight, and the other renewal fields do not change.
 	isTimed    bool          // The lease can expire on the local clock: see startClock.
 	keyState   *keyState     // nil unless the lease belongs to a lock
-	task       signal        // raised when the function that runs under the lock is done, or nil
 }
 
 var (
@@ -147,37 +148,45 @@ func (c *Client) keep(id int64, ttl, sentAt time.Duration, letExpire bool) *leas
 	if sentAt+ttl/3 < ls.wakeAt {
 		ls.wake.raise()
 	}
-	ls.unrevoked.Add(1)
 	context.AfterFunc(l.ctx, func() {
 		cause := context.Cause(l.ctx)
 		ls.mu.Lock()
-		isTimed, task, validUntil := l.isTimed, l.task, l.validUntil()
+		wasLostInUse := l.isTimed && errors.Is(cause, ErrLockLost)
 		ls.mu.Unlock()
-		isInUse := task != nil && !task.waitFor(c.timeout)
-		wasLostInUse := isTimed && (errors.Is(cause, ErrLockLost) || now() >= validUntil)
-		mustExpire := cause == errDisowned || (letExpire && wasLostInUse) || isInUse
-		if !mustExpire {
+		mustExpire := cause == errDisowned || (letExpire && wasLostInUse)
+		if !mustExpire && l.awaitRelease() {
 			l.revokeErr = c.revoke(id)
 		}
 		ls.mu.Lock()
 		delete(ls.byID, id)
 		ls.mu.Unlock()
 		close(l.done)
-		ls.unrevoked.Done()
 	})
 	return l
 }
 
+// awaitRelease reports whether the program has stopped using an ended lease within the call
+// timeout. The key of a lost lock may still exist, and then keeps the next holder waiting.
+func (l *lease) awaitRelease() bool {
+	ctx, cancel := context.WithTimeout(l.client.ctx, l.client.timeout)
+	defer cancel()
+	for l.isInUse.Load() && l.changed.wait(ctx) {
+	}
+	return !l.isInUse.Load()
+}
+
 func (l *lease) validUntil() time.Duration { return l.renewedAt + l.ttl }
 
-// check ends the lease if it has expired at time t, or if the client has terminated. The caller
-// must hold leases.mu.
+// check ends the lease if it has expired at time t, or if the client has terminated. A closed
+// client only asks the holder of a lock to stop. The caller must hold leases.mu.
 func (l *lease) check(t time.Duration) {
 	switch cause := context.Cause(l.client.ctx); {
 	case l.isTimed && t >= l.validUntil():
 		l.end(errExpired)
 	case l.isTimed && l.keyState != nil && t >= l.confirmedUntil():
 		l.end(errUnconfirmed)
+	case cause == ErrClosed && l.isInUse.Load():
+		l.interrupt(ErrReleased)
 	case cause == ErrClosed:
 		l.end(ErrReleased)
 	case cause != nil:
@@ -208,22 +217,17 @@ func (l *lease) startClock() {
 	l.isTimed = true
 }
 
-// startTask postpones the revocation until release is called. It fails if the lease has ended.
-func (l *lease) startTask() error {
-	l.client.leases.mu.Lock()
-	l.task = newSignal()
-	l.client.leases.mu.Unlock()
-	return l.err()
+// abandon records that the program no longer uses the lease, which ends it if the client is closed.
+func (l *lease) abandon() {
+	l.isInUse.Store(false)
+	l.changed.raise()
+	_ = l.err() // Only the check is needed.
 }
 
-// release ends the lease and its task. It returns false if the lease was already lost.
+// release ends the lease. It returns false if the lease was already lost.
 func (l *lease) release() bool {
-	l.client.leases.mu.Lock()
-	l.task.raise()
-	l.client.leases.mu.Unlock()
-	if l.err() == nil {
-		l.end(ErrReleased)
-	}
+	l.abandon()
+	l.end(ErrReleased)
 	return context.Cause(l.ctx) == ErrReleased
 }
 
@@ -250,21 +254,17 @@ func (l *lease) giveUp() {
 }
 
 // renewLeases is the loop that renews all leases and ends those that have expired. It never
-// waits for the network. Its last iteration ends all leases.
+// waits for the network.
 func (c *Client) renewLeases() {
-	for {
-		hasEnded := c.ctx.Err() != nil
+	for c.links.ctx.Err() == nil {
 		due, wakeAt := c.leases.plan()
-		if hasEnded {
-			return
-		}
 		for _, batch := range batches(due) {
 			go c.renew(batch)
 		}
 		select {
 		case <-time.After(wakeAt - now()):
 		case <-c.leases.wake:
-		case <-c.ctx.Done():
+		case <-c.links.ctx.Done():
 		}
 	}
 }
@@ -348,7 +348,7 @@ func (c *Client) renew(batch []*lease) {
 		limit = min(limit, l.renewalLimit())
 	}
 	var sentAt time.Duration
-	f := c.attempt(c.ctx, classLeases, limit, func(ctx context.Context, l *link, token *string) *failure {
+	f := c.attempt(c.links.ctx, classLeases, limit, func(ctx context.Context, l *link, token *string) *failure {
 		sentAt = now()
 		return c.invoke(ctx, l, "/pawl.v1.Lease/Renew", in, out, c.metadata(token), limit)
 	})

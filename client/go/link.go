@@ -42,7 +42,7 @@ type link struct {
 // links manages a client's connections.
 type links struct {
 	endpoints []*endpoint
-	ctx       context.Context // Cancelling it closes all connections.
+	ctx       context.Context // Cancelling it closes all connections, and stops the engine.
 	close     context.CancelFunc
 
 	mu          sync.Mutex

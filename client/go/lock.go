@@ -59,6 +59,7 @@ var defaultOwner = sync.OnceValue(func() string {
 type Lock struct {
 	writer
 	lease              *lease
+	ctx                context.Context // ends with the lease, or when the client is closed
 	key                string
 	token, holderToken int64
 	isLeadership       bool
@@ -75,22 +76,29 @@ func (l *Lock) HolderToken() int64 { return l.holderToken }
 // Key returns the key of the lock in its queue.
 func (l *Lock) Key() string { return l.key }
 
-// IsHeld reports whether the lock is neither lost nor released. It sends no
-// request. Once it has returned false, it always does.
-func (l *Lock) IsHeld() bool { return l.lease.err() == nil }
+// IsHeld reports whether the lock is neither lost nor released, and its client is open. It sends
+// no request. Once it has returned false, it always does.
+func (l *Lock) IsHeld() bool { return l.err() == nil }
 
-// Context returns a context that is cancelled when the lock is lost or released. Its
-// [context.Cause] is either [ErrReleased] or an error that matches [ErrLockLost] and gives the
-// reason.
-func (l *Lock) Context() context.Context { return l.lease.ctx }
+// err returns why the holder must stop, or nil.
+func (l *Lock) err() error {
+	_ = l.lease.err() // This checks the clock.
+	return context.Cause(l.ctx)
+}
 
-// Release releases the lock. It does nothing if the lock was already lost. If ctx is done, the
-// release continues in the background. If the release fails, the lock expires.
+// Context returns a context that is cancelled when the lock is lost or released, or the client is
+// closed. Its [context.Cause] is either [ErrReleased] or an error that matches [ErrLockLost] and
+// gives the reason.
+func (l *Lock) Context() context.Context { return l.ctx }
+
+// Release releases the lock, even after [Client.Close]. It returns nil at once if the lock was
+// already lost. If ctx is done, the release continues in the background. If the release fails, the
+// lock expires.
 func (l *Lock) Release(ctx context.Context) error { return l.lease.releaseAndWait(ctx) }
 
 // WithLock waits for a lock, calls f, and releases the lock when f returns. The context passed
-// to f is cancelled when ctx is done or the lock is lost. WithLock returns f's error. If the
-// lock was lost in the meantime, the error also matches [ErrLockLost].
+// to f is cancelled when ctx is done, the lock is lost or the client is closed. WithLock returns
+// f's error. If the lock was lost in the meantime, the error also matches [ErrLockLost].
 func (c *Client) WithLock(ctx context.Context, name string, f func(context.Context, *Lock) error, options ...LockOption) error {
 	l, err := c.Lock(ctx, name, options...)
 	if err != nil {
@@ -102,7 +110,7 @@ func (c *Client) WithLock(ctx context.Context, name string, f func(context.Conte
 // run calls f and releases the lock, even if f panics. If the lock was lost, it adds that to
 // f's error.
 func (l *Lock) run(ctx context.Context, f func(context.Context, *Lock) error) (err error) {
-	ctx, cancel := joined(ctx, l.lease.ctx)
+	ctx, cancel := joined(ctx, l.ctx)
 	defer cancel()
 	defer func() {
 		l.lease.giveUp()
@@ -110,7 +118,7 @@ func (l *Lock) run(ctx context.Context, f func(context.Context, *Lock) error) (e
 			err = errors.Join(loss, err)
 		}
 	}()
-	if err := l.lease.startTask(); err != nil {
+	if err := l.err(); err != nil {
 		return err
 	}
 	return f(ctx, l)
@@ -223,7 +231,7 @@ func (w *waiter) enqueue(ctx context.Context) (err error) {
 		if w.lease, err = c.grant(ctx, w.ttl, w.delay); err != nil {
 			return err
 		}
-		w.lease.expectReports()
+		w.lease.expectReports(string(w.request.Name))
 	}
 	in := w.request
 	in.Lease = w.lease.id

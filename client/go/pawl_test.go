@@ -413,16 +413,6 @@ func TestCloseReleasesALockAfterItsFunction(t *testing.T) {
 	equal(t, must(client.Holder(ctx, "closing")), nil)
 }
 
-func TestCloseInsideAFunctionLeavesItsLockToExpire(t *testing.T) {
-	t.Parallel()
-	ctx, c := t.Context(), connect(t, pawl.Config{Timeout: 2 * time.Second})
-	equal(t, c.WithLock(ctx, "inside", func(context.Context, *pawl.Lock) error {
-		equal(t, c.Close(), nil)
-		equal(t, len(must(client.Queue(ctx, "inside"))), 1)
-		return nil
-	}, pawl.TTL(time.Hour)), nil)
-}
-
 func TestReleaseInsideAFunctionIsImmediate(t *testing.T) {
 	t.Parallel()
 	ctx, c := t.Context(), connect(t, pawl.Config{Timeout: time.Hour})

@@ -125,7 +125,7 @@ func write[T any, R response[T]](ctx context.Context, w *writer, method string, 
 // check returns ErrFenced if w belongs to a lock that is no longer held.
 func (w *writer) check() error {
 	if w.lock != nil {
-		if err := w.lock.lease.err(); err != nil {
+		if err := w.lock.err(); err != nil {
 			return because(ErrFenced, err)
 		}
 	}

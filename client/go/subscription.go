@@ -1,7 +1,9 @@
 package pawl
 
 import (
+	"context"
 	"fmt"
+	"runtime"
 	"time"
 
 	"google.golang.org/grpc"
@@ -27,19 +29,19 @@ const (
 // docs/internals/lock-protocol.md.
 type keyState struct {
 	reports     map[int64]*lockReport // the current stream's reports, by token
-	key         string
-	token       int64 // 0 until Acquire has responded
+	name, key   string                // of the lock, and of this request in its queue
+	token       int64                 // 0 until Acquire has responded
 	holderToken int64
 	queuedAt    time.Duration // when the Acquire response arrived
 	status      keyStatus
 }
 
 // expectReports marks l as the lease of a lock. It must be called before Acquire.
-func (l *lease) expectReports() {
+func (l *lease) expectReports(name string) {
 	ls := &l.client.leases
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	l.keyState = &keyState{reports: map[int64]*lockReport{}}
+	l.keyState = &keyState{name: name, reports: map[int64]*lockReport{}}
 	if !ls.isSubscribed {
 		ls.isSubscribed = true
 		go l.client.subscribe()
@@ -84,6 +86,8 @@ func (l *lease) needsConfirmation() bool {
 	return l.ctx.Err() == nil && l.confirmedUntil()-now() < l.ttl/3
 }
 
+type lockContextKey struct{}
+
 // hold returns the lock and starts its expiry clock, if the lock is granted and neither the
 // lease nor the confirmation is about to expire, as they may be after a pause or an outage.
 func (l *lease) hold() (_ *Lock, isGranted bool) {
@@ -97,6 +101,12 @@ func (l *lease) hold() (_ *Lock, isGranted bool) {
 	l.isTimed = true
 	lock := &Lock{lease: l, key: p.key, token: p.token, holderToken: p.holderToken}
 	lock.writer = writer{l.client, lock}
+	// The context refers to the lock, so code that has only the context still counts as its user.
+	// The lease reaches derived contexts, and so the lock, only until it cancels them.
+	ctx, interrupt := context.WithCancelCause(l.ctx)
+	lock.ctx, l.interrupt = context.WithValue(ctx, lockContextKey{}, lock), interrupt
+	l.isInUse.Store(true)
+	runtime.AddCleanup(lock, (*lease).abandon, l)
 	return lock, true
 }
 
@@ -133,12 +143,12 @@ func (c *Client) subscribe() {
 		_ = s.SendMsg(&subscribeRequest{Block: c.leases.block})
 		_ = s.CloseSend()
 	}
-	for failures := 1; c.ctx.Err() == nil; failures++ {
+	for failures := 1; c.links.ctx.Err() == nil; failures++ {
 		if isNeeded := c.leases.forgetReports(); !isNeeded {
 			return
 		}
 		start := time.Now()
-		f := stream(c.ctx, c, classLeases, "/pawl.v1.Lock/Subscribe", send, c.leases.receive)
+		f := stream(c.links.ctx, c, classLeases, "/pawl.v1.Lock/Subscribe", send, c.leases.receive)
 		isPermanentlyDenied := f.kind == ErrDenied && !f.mayRetry && !c.isTransient(f.err)
 		if isPermanentlyDenied {
 			c.leases.failWaiters(because(f.kind, f.err))
@@ -146,7 +156,7 @@ func (c *Client) subscribe() {
 		if time.Since(start) > c.timeout {
 			failures = 0
 		}
-		sleep(c.ctx, c.backoffAfter(f.err, failures, c.timeout/3))
+		sleep(c.links.ctx, c.backoffAfter(f.err, failures, c.timeout/3))
 	}
 }
 

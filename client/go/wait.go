@@ -41,13 +41,6 @@ func (s signal) wait(ctx context.Context) bool {
 	return ctx.Err() == nil
 }
 
-// waitFor waits for the signal. It returns false if d passes first.
-func (s signal) waitFor(d time.Duration) bool {
-	ctx, cancel := context.WithTimeout(context.Background(), d)
-	defer cancel()
-	return s.wait(ctx)
-}
-
 // shared is a value that one goroutine fetches for all that need it.
 type shared[T any] struct{ value atomic.Pointer[T] }
 
