@@ -200,7 +200,7 @@ func (c *Client) attempt(ctx context.Context, class trafficClass, limit time.Dur
 		c.token.forget(token)
 		f.mayRetry = true
 	case f.kind == ErrClusterIDMismatch:
-		c.end(because(f.kind, f.err))
+		c.mismatch.Do(func() { c.endAfterMismatch(because(f.kind, f.err)) })
 	case ctx.Err() == context.Canceled: // The member is not at fault.
 	case f.mayRetry:
 		if context.Cause(bound) == errUnresponsive {

@@ -26,6 +26,7 @@ type Client struct {
 	ctx        context.Context // cancelled with ErrClosed or ErrClusterIDMismatch
 	end        context.CancelCauseFunc
 	closing    sync.Once
+	mismatch   sync.Once
 	clusterID  atomic.Uint64 // 0 until the first response
 	isPawl     atomic.Bool   // A response has shown that the cluster is not etcd.
 	token      shared[string]
@@ -67,7 +68,7 @@ func Connect(cfg Config) (*Client, error) {
 	for class := range classCount {
 		c.loggingIn[class] = make(semaphore, 1)
 	}
-	c.OnConnection(warnAboutOutage)
+	c.OnConnection(c.warnAboutOutage)
 	go c.renewLeases()
 	return c, nil
 }
@@ -120,6 +121,17 @@ func (c *Client) Close() error {
 		}
 	})
 	return nil
+}
+
+// endAfterMismatch terminates a client that has reached another cluster.
+func (c *Client) endAfterMismatch(err error) {
+	for _, l := range c.terminate(err) {
+		l.end(because(ErrLockLost, err)) // A closed client may still have had locks.
+	}
+	slog.Error("pawl: the cluster was restored or replaced, and this client has stopped; restart the program", "error", err)
+	c.reachability.mu.Lock() // A recordServed that began before terminate finishes first.
+	defer c.reachability.mu.Unlock()
+	c.notifier.set(&c.reachability.isReachable, false)
 }
 
 // terminate rejects further work, ends all leases except those of locks in use, and returns the

@@ -34,7 +34,7 @@ var (
 	// not pawl or a proxy drops request metadata.
 	ErrUnsupported error = &kind{"unsupported", ErrNotApplied}
 	// ErrClusterIDMismatch means that the cluster ID has changed, as it does after disaster
-	// recovery. The client has terminated; create a new one.
+	// recovery. The client has terminated; restart the program, or create a new client.
 	ErrClusterIDMismatch error = &kind{"wrong cluster", ErrNotApplied}
 	// ErrUnavailable means that no member has served the call in time.
 	ErrUnavailable error = &kind{"unavailable", ErrNotApplied}

@@ -73,7 +73,7 @@ type reachability struct {
 
 // OnConnection adds a listener, which receives false when no member has served the client for
 // [Config.Timeout], and true at the next response. A client with no calls, locks or views does
-// not detect an outage.
+// not detect an outage. After [ErrClusterIDMismatch], the state is permanently false.
 //
 // A client's listeners run one at a time, and may call the client. If the state is false when a
 // listener is added, the listener is first called with false. A panic in a listener is logged.
@@ -81,8 +81,8 @@ func (c *Client) OnConnection(listener func(isReachable bool)) {
 	c.notifier.listen(&c.reachability.isReachable, listener)
 }
 
-func warnAboutOutage(isReachable bool) {
-	if !isReachable {
+func (c *Client) warnAboutOutage(isReachable bool) {
+	if !isReachable && c.ctx.Err() == nil {
 		slog.Warn("pawl: the cluster is unavailable; views are stale and locks may be lost")
 	}
 }
@@ -91,7 +91,9 @@ func (c *Client) recordServed() {
 	c.reachability.mu.Lock()
 	defer c.reachability.mu.Unlock()
 	c.reachability.servedAt, c.reachability.failingSince = now(), 0
-	c.notifier.set(&c.reachability.isReachable, true)
+	if c.ctx.Err() == nil {
+		c.notifier.set(&c.reachability.isReachable, true)
+	}
 }
 
 // recordUnserved records that no member served a call or stream between from and until.

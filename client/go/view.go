@@ -69,7 +69,7 @@ func (c *Client) View(ctx context.Context, prefix string) (*View, error) {
 	m.confirm(time.Now())
 	go func() {
 		v.end(c.maintain(v.ctx, m, publish))
-		if v.Err() != ErrClosed {
+		if v.Err() != ErrClosed && c.ctx.Err() == nil {
 			slog.Error("pawl: view stopped updating after a permanent error", "prefix", prefix, "error", v.Err())
 		}
 	}()
