@@ -190,7 +190,9 @@ func (c *Client) attempt(ctx context.Context, class trafficClass, limit time.Dur
 	bound, cancel := joined(ctx, l.liveCtx)
 	defer cancel()
 	token, f := c.login(bound, class, l, limit-(now()-start))
-	if f == nil {
+	if c.usesEtcd { // clientv3 logs in as part of a request.
+		f = c.logins.try(func() *failure { return send(bound, l, nil) })
+	} else if f == nil {
 		f = send(bound, l, token)
 	}
 	switch {
@@ -217,32 +219,6 @@ func (c *Client) attempt(ctx context.Context, class trafficClass, limit time.Dur
 		c.recordServed()
 	}
 	return f
-}
-
-// login returns the token for a request, or nil if the client has no user.
-func (c *Client) login(ctx context.Context, class trafficClass, l *link, limit time.Duration) (*string, *failure) {
-	if c.user == "" {
-		return nil, nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	var f *failure
-	token, err := c.token.get(ctx, c.loggingIn[class], func() (*string, error) {
-		in, out := &pb.AuthenticateRequest{Name: c.user, Password: c.password}, &pb.AuthenticateResponse{}
-		f = c.invoke(ctx, l, pb.Auth_Authenticate_FullMethodName, in, out, c.metadata(nil), limit)
-		if f != nil && !isNamed(f.err, "AUTH_NOT_ENABLED") {
-			return nil, f.err
-		}
-		return &out.Token, nil
-	})
-	if err == nil {
-		return token, nil
-	}
-	if f == nil { // Another goroutine's login took too long.
-		f = classify(err, nil)
-	}
-	f.outcome = outcomeNotApplied
-	return nil, f
 }
 
 // metadata returns the given names and values, with the metadata that every request has.

@@ -31,6 +31,7 @@ type Client struct {
 	isPawl     atomic.Bool   // A response has shown that the cluster is not etcd.
 	token      shared[string]
 	loggingIn  [classCount]semaphore
+	logins     loginBackoff
 	session    shared[session]
 	opening    semaphore // held while the session is being opened
 	slots      slots
