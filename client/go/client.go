@@ -48,7 +48,7 @@ type Client struct {
 // connects and logs in, so a program may start before the cluster does.
 func Connect(cfg Config) (*Client, error) {
 	c := &Client{
-		timeout:  cmp.Or(cfg.Timeout, 5*time.Second),
+		timeout:  min(cmp.Or(cfg.Timeout, 5*time.Second), durationMax),
 		usesEtcd: cfg.Etcd != nil,
 		opening:  make(semaphore, 1),
 		slots:    slots{busy: make(semaphore, slotCount)},

@@ -121,8 +121,7 @@ func (c *Client) grant(ctx context.Context, ttl, delay time.Duration) (*lease, e
 		r.in = &pb.LeaseGrantRequest{ID: c.leases.nextID(), TTL: seconds(ttl) + seconds(delay)}
 		out, err := call[pb.LeaseGrantResponse](ctx, c, r)
 		if err == nil {
-			validFor := time.Duration(out.TTL-seconds(delay)) * time.Second
-			return c.keep(out.ID, validFor, sentAt, delay > 0), nil
+			return c.keep(out.ID, validity(out.TTL-seconds(delay)), sentAt, delay > 0), nil
 		}
 		if !isNamed(err, "LEASE_EXIST") {
 			return nil, err
@@ -408,4 +407,13 @@ func (c *Client) revoke(id int64) error {
 }
 
 // seconds converts d to whole seconds, rounding up.
-func seconds(d time.Duration) int64 { return int64((d + time.Second - 1) / time.Second) }
+func seconds(d time.Duration) int64 { return int64(d/time.Second + min(d%time.Second, 1)) }
+
+// durationMax limits the call timeout and the local validity of a lease, so that sums of them and
+// now() cannot overflow.
+const durationMax = 10 * 365 * 24 * time.Hour
+
+// validity converts a TTL in seconds to the time for which its lease counts as valid.
+func validity(ttl int64) time.Duration {
+	return time.Duration(min(ttl, seconds(durationMax))) * time.Second
+}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"math"
 	"net"
 	"runtime"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/namespace"
 	"go.uber.org/zap"
@@ -447,4 +449,27 @@ func TestOnlyDeleteAllDeletesAllKeys(t *testing.T) {
 	}
 	must(c.Txn(ctx).Then(clientv3.OpDelete("\x00"), clientv3.OpDelete("z", clientv3.WithFromKey())).Commit())
 	equal(t, must(c.DeleteAll(ctx)), 1)
+}
+
+func TestTheLargestDurationsDoNotOverflow(t *testing.T) {
+	t.Parallel()
+	const forever, largestTTL = time.Duration(math.MaxInt64), 9e9 * time.Second
+	ctx, c := t.Context(), connect(t, pawl.Config{Timeout: forever})
+	for name, use := range map[string]func(time.Duration) error{
+		"put":          func(d time.Duration) error { _, err := c.PutWithTTL(ctx, "largest", "", d); return err },
+		"registration": func(d time.Duration) error { _, err := c.Register(ctx, "largest", "", d); return err },
+		"lock":         func(d time.Duration) error { _, err := c.Lock(ctx, "largest", pawl.TTL(d)); return err },
+		"delay":        func(d time.Duration) error { _, err := c.Lock(ctx, "largest", pawl.Delay(d)); return err },
+	} {
+		if err := use(forever); !errors.Is(err, rpctypes.ErrLeaseTTLTooLarge) {
+			t.Errorf("the %s has returned %v", name, err)
+		}
+	}
+	view := must(c.View(ctx, "largest"))
+	equal(t, c.WithLock(ctx, "largest-lock", func(ctx context.Context, lock *pawl.Lock) error {
+		must(view.Wait(ctx, must(lock.PutWithTTL(ctx, "largest", "", largestTTL))-1))
+		equal(t, lock.IsHeld() && view.IsCurrent(), true)
+		return nil
+	}, pawl.TTL(largestTTL), pawl.Timeout(forever)), nil)
+	equal(t, isHeld(t, "largest-lock"), false)
 }

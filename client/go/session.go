@@ -66,7 +66,7 @@ func (c *Client) openSession(ctx context.Context) (*session, error) {
 			return nil, err
 		}
 		// The lease is left to expire: the session may still show whether a write was applied.
-		lease := c.keep(out.Lease, time.Duration(out.TTL)*time.Second, sentAt, true)
+		lease := c.keep(out.Lease, validity(out.TTL), sentAt, true)
 		lease.startClock()
 		return &session{lease, out.Session}, nil
 	})
