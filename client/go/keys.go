@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"strconv"
 	"time"
 	"unsafe"
 
@@ -176,8 +177,8 @@ func (c *Client) History(ctx context.Context, key string) ([]Change, error) {
 	}
 }
 
-// A Writer is a [Client] or a [Lock]. Each write takes effect at most once, even if it is
-// retried on another member. Writes through a Lock are fenced.
+// A Writer is a [Client], a [Lock] or the result of [Client.Fenced]. Each write takes effect at
+// most once, even if it is retried on another member. Only the writes of a Client are not fenced.
 type Writer interface {
 	Put(ctx context.Context, key, value string) (revision int64, err error)
 	PutWithTTL(ctx context.Context, key, value string, ttl time.Duration) (revision int64, err error)
@@ -189,7 +190,23 @@ type Writer interface {
 
 type writer struct {
 	client *Client
-	lock   *Lock // nil in a Client
+	fence  []string // the metadata with the fencing token; nil in a Client
+	lock   *Lock    // the Lock that contains this writer, or nil
+}
+
+func fence(key string, token int64) []string {
+	return []string{"pawl-fence-key-bin", key, "pawl-fence-token", strconv.FormatInt(token, 10)}
+}
+
+// Fenced returns a writer for a lock that was acquired elsewhere, given its [Lock.Key] and
+// [Lock.Token]. The cluster applies its writes only while that lock is held, and otherwise they
+// fail with [ErrFenced]. The writer neither renews nor releases the lock. Fenced sends no request,
+// and fails only if key is empty or token is below 1.
+func (c *Client) Fenced(key string, token int64) (Writer, error) {
+	if key == "" || token < 1 {
+		return nil, fmt.Errorf("%w: a fence needs a lock key and a positive token, not %q and %d", ErrNotApplied, key, token)
+	}
+	return &writer{client: c, fence: fence(key, token)}, nil
 }
 
 // Put sets the value of a key, and returns the revision of the write.

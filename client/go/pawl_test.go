@@ -473,3 +473,35 @@ func TestTheLargestDurationsDoNotOverflow(t *testing.T) {
 	}, pawl.TTL(largestTTL), pawl.Timeout(forever)), nil)
 	equal(t, isHeld(t, "largest-lock"), false)
 }
+
+func TestAGivenTokenFencesEachKindOfWrite(t *testing.T) {
+	t.Parallel()
+	ctx, c := t.Context(), connect(t, pawl.Config{})
+	lock := must(client.Lock(ctx, "given"))
+	w := must(c.Fenced(lock.Key(), lock.Token()))
+	writes := func(w pawl.Writer) (errs []error) {
+		add := func(_ any, err error) { errs = append(errs, err) }
+		add(w.Delete(ctx, "given-data/a"))
+		add(w.DeletePrefix(ctx, "given-data/"))
+		add(w.Put(ctx, "given-data/a", ""))
+		add(w.PutWithTTL(ctx, "given-data/b", "", time.Hour))
+		add(w.Txn(ctx).Then(clientv3.OpPut("given-data/c", "")).Commit())
+		add(w.Update(ctx, "given-data/d", func(string, bool) (string, error) { return "", nil }))
+		return errs
+	}
+	equal(t, errors.Join(writes(w)...), nil)
+	before := keysOf(c.GetPrefix(ctx, "given-data/"))
+	equal(t, len(before), 4)
+	rejected := writes(must(c.Fenced(lock.Key(), lock.Token()+1)))
+	equal(t, lock.Release(ctx), nil)
+	for _, err := range slices.Concat(rejected, writes(w), writes(lock)) {
+		matches(t, err, pawl.ErrFenced)
+	}
+	equal(t, slices.Equal(keysOf(c.GetPrefix(ctx, "given-data/")), before), true)
+
+	must(c.Fenced("k", 1))
+	for key, token := range map[string]int64{"": 1, "zero": 0, "negative": -1} {
+		_, err := c.Fenced(key, token)
+		matches(t, err, pawl.ErrNotApplied)
+	}
+}

@@ -73,16 +73,12 @@ func (c *Client) openSession(ctx context.Context) (*session, error) {
 }
 
 // write calls a method of the KV service with exactly-once semantics. The write is fenced if w
-// belongs to a lock.
+// has a token.
 func write[T any, R response[T]](ctx context.Context, w *writer, method string, in any) (*T, error) {
 	c := w.client
-	r := request{method: "/pawl.v1.KV/" + method, in: in, deadline: time.Now().Add(c.timeout), isWrite: true}
-	if w.lock != nil {
-		if err := w.check(); err != nil {
-			return nil, err
-		}
-		r.metadata = []string{"pawl-fence-key-bin", w.lock.key, "pawl-fence-token", strconv.FormatInt(w.lock.token, 10)}
-		r.prepare = w.check
+	r := request{method: "/pawl.v1.KV/" + method, in: in, metadata: w.fence, deadline: time.Now().Add(c.timeout), isWrite: true, prepare: w.check}
+	if err := w.check(); err != nil {
+		return nil, err
 	}
 	steps, cancel := context.WithDeadline(ctx, r.deadline) // limits the steps before the write
 	defer cancel()
@@ -97,10 +93,10 @@ func write[T any, R response[T]](ctx context.Context, w *writer, method string, 
 		s, err := c.openSession(steps)
 		switch {
 		case err == nil:
-			r.metadata = append(r.metadata, "pawl-session", s.name, "pawl-sequence", strconv.FormatUint(sequence, 10))
+			r.metadata = append([]string{"pawl-session", s.name, "pawl-sequence", strconv.FormatUint(sequence, 10)}, w.fence...)
 		case errors.Is(err, errResourceExhausted): // A full cluster grants no lease, but accepts deletes.
 			r.isOnce = true
-			if w.lock == nil {
+			if w.fence == nil { // etcd's method would accept a write whose token a proxy has dropped.
 				r.method = "/etcdserverpb.KV/" + method
 			}
 		default:

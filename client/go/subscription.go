@@ -100,7 +100,7 @@ func (l *lease) hold() (_ *Lock, isGranted bool) {
 	}
 	l.isTimed = true
 	lock := &Lock{lease: l, key: p.key, token: p.token, holderToken: p.holderToken}
-	lock.writer = writer{l.client, lock}
+	lock.writer = writer{l.client, fence(p.key, p.token), lock}
 	// The context refers to the lock, so code that has only the context still counts as its user.
 	// The lease reaches derived contexts, and so the lock, only until it cancels them.
 	ctx, interrupt := context.WithCancelCause(l.ctx)
