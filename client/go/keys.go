@@ -216,6 +216,7 @@ func (w *writer) Put(ctx context.Context, key, value string) (revision int64, er
 
 // PutWithTTL is like Put, but the key is deleted after ttl, rounded up to whole seconds, even if
 // this process still runs. A later put replaces or removes the expiry. ttl must be positive.
+// Do not attach other keys to the key's lease, which is revoked once it has no keys.
 func (w *writer) PutWithTTL(ctx context.Context, key, value string, ttl time.Duration) (revision int64, err error) {
 	if ttl <= 0 {
 		return 0, fmt.Errorf("%w: the TTL must be positive, not %v", ErrNotApplied, ttl)
@@ -223,9 +224,13 @@ func (w *writer) PutWithTTL(ctx context.Context, key, value string, ttl time.Dur
 	if err := w.check(); err != nil {
 		return 0, err
 	}
-	// Nothing renews the lease, so it expires even if the put fails.
-	in := &pb.LeaseGrantRequest{TTL: seconds(ttl)}
-	grant, err := call[pb.LeaseGrantResponse](ctx, w.client, request{method: pb.Lease_LeaseGrant_FullMethodName, in: in})
+	// Nothing renews the lease, so it expires even if the put fails. The mark lets the member
+	// revoke it as soon as the key has left it.
+	grant, err := call[pb.LeaseGrantResponse](ctx, w.client, request{
+		method:   pb.Lease_LeaseGrant_FullMethodName,
+		in:       &pb.LeaseGrantRequest{TTL: seconds(ttl)},
+		metadata: []string{"pawl-single-use", "1"},
+	})
 	if err != nil {
 		return 0, w.notSent(err)
 	}
