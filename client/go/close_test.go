@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+	"runtime/pprof"
 	"testing"
 	"time"
 
@@ -19,7 +20,8 @@ import (
 func until(t *testing.T, what string, holds func() bool) {
 	t.Helper()
 	for start := time.Now(); !holds(); time.Sleep(time.Millisecond) {
-		if time.Since(start) > time.Minute {
+		if time.Since(start) > 30*time.Second {
+			pprof.Lookup("goroutine").WriteTo(t.Output(), 1)
 			t.Fatalf("timed out waiting until %s", what)
 		}
 	}
@@ -150,6 +152,9 @@ func TestAWorkerMayReleaseItsLocksByClosingItsClients(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 	logged := pawl.CaptureLog(t)
 	descriptors := func() int { return len(must(os.ReadDir("/dev/fd"))) }
+	for range 1000 { // Among many timers, the runtime is slow to remove stopped ones.
+		defer time.AfterFunc(time.Hour, func() {}).Stop()
+	}
 	job := func(i int) {
 		c := must(pawl.Connect(pawl.Config{Timeout: time.Minute}))
 		defer c.Close()
@@ -165,8 +170,9 @@ func TestAWorkerMayReleaseItsLocksByClosingItsClients(t *testing.T) {
 	}
 	t.Log("a job took", time.Since(start)/jobs)
 	equal(t, logged.Count("ERROR"), 0)
-	until(t, "all goroutines have ended", func() bool { return runtime.NumGoroutine() <= goroutines })
-	until(t, "all connections are closed", func() bool { return descriptors() <= files })
+	// The tests' shared client may have opened a connection, but a leak would grow with each job.
+	until(t, "the goroutines have ended", func() bool { return runtime.NumGoroutine() < goroutines+jobs/2 })
+	until(t, "the connections are closed", func() bool { return descriptors() < files+jobs/2 })
 }
 
 func TestCollectionsAreRequestedOnlyForAHeldLockAndAtGrowingIntervals(t *testing.T) {

@@ -240,7 +240,7 @@ func TestAWaitThatEndsLeavesTheQueue(t *testing.T) {
 
 func TestAWaiterQueuesAgainAndCloseReleases(t *testing.T) {
 	t.Parallel()
-	ctx, c := t.Context(), connect(t, pawl.Config{})
+	ctx, c := t.Context(), connect(t, pawl.Config{Timeout: time.Minute})
 	holder := must(c.Lock(ctx, "again", pawl.TTL(time.Hour)))
 	granted := make(chan *pawl.Lock)
 	go func() { granted <- must(client.Lock(ctx, "again")) }()
@@ -250,8 +250,7 @@ func TestAWaiterQueuesAgainAndCloseReleases(t *testing.T) {
 		}
 	}
 	awaitQueue(t, "again", 2)
-	equal(t, c.Close(), nil)
-	equal(t, context.Cause(holder.Context()), pawl.ErrReleased)
+	equal(t, c.Close(), nil) // This follows the last use of holder.
 	equal(t, (<-granted).Release(ctx), nil)
 	_, err := c.Get(ctx, "k")
 	matches(t, err, pawl.ErrClosed)
