@@ -114,7 +114,8 @@ func classify(err error, trailer metadata.MD) *failure {
 		text += ": " + detail
 	}
 	name := etcdErrorNames[s.Message()]
-	if values := trailer.Get("pawl-error"); len(values) > 0 {
+	// If clientv3 fails to replace an invalid token, the trailer belongs to the request before its login.
+	if values := trailer.Get("pawl-error"); len(values) > 0 && name != "AUTH_FAILED" {
 		name = values[0]
 	}
 
