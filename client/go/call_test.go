@@ -51,6 +51,12 @@ type fake struct {
 	dead     string
 	first    string   // the member that got the first put, called "a"; the other one is "b"
 	puts     []string // for each attempt: member, session and sequence
+	calls    []fakeCall
+}
+
+type fakeCall struct {
+	method string
+	md     metadata.MD
 }
 
 func newFake(t *testing.T, script ...reply) *fake {
@@ -75,7 +81,10 @@ func (f *fake) serve(member string, s grpc.ServerStream) error {
 	var r reply
 	var out any = &pb.PutResponse{}
 	f.mu.Lock()
-	if strings.HasSuffix(method, "/Open") {
+	f.calls = append(f.calls, fakeCall{method, md})
+	if strings.HasSuffix(method, "/LeaseGrant") {
+		out = &pb.LeaseGrantResponse{ID: 100, TTL: 600}
+	} else if strings.HasSuffix(method, "/Open") {
 		f.sessions++
 		r, out = f.open, &openResponse{Lease: int64(f.sessions), TTL: 600, Session: strings.Repeat("s", f.sessions)}
 	} else if strings.HasSuffix(method, "/Put") {
@@ -267,4 +276,73 @@ func TestALeaseExpiresPermanentlyByTheClock(t *testing.T) {
 	l.ctx, l.end = context.WithCancelCause(t.Context())
 	l.extend(now(), now())
 	wantKind(t, l.err(), ErrLockLost)
+}
+
+// methodsWith returns the methods that were called with the given metadata.
+func (f *fake) methodsWith(name, value string) string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	var methods []string
+	for _, c := range f.calls {
+		if slices.Equal(c.md[name], []string{value}) {
+			methods = append(methods, c.method)
+		}
+	}
+	return strings.Join(methods, " ")
+}
+
+func TestOnlyTheLeaseOfAPutIsSingleUse(t *testing.T) {
+	f := newFake(t, success)
+	c := f.connect(t, Config{})
+	_, err := c.PutWithTTL(t.Context(), "k", "v", time.Hour)
+	wantKind(t, err, nil)
+	_, err = c.grant(t.Context(), time.Hour, 0) // as for a lock or a registered key
+	wantKind(t, err, nil)
+	if got := f.methodsWith("pawl-single-use", "1"); got != pb.Lease_LeaseGrant_FullMethodName {
+		t.Errorf("the marked calls were %q", got)
+	}
+}
+
+// If a proxy drops the token, only pawl's own method rejects the write.
+func TestAFencedWriteUsesPawlsMethodEvenInAFullCluster(t *testing.T) {
+	for _, open := range []reply{success, noSpace} {
+		f := newFake(t, success)
+		f.open = open
+		w, _ := f.connect(t, Config{}).Fenced("job/1", 7)
+		_, err := w.Put(t.Context(), "k", "v")
+		wantKind(t, err, nil)
+		for name, value := range map[string]string{"pawl-fence-key-bin": "job/1", "pawl-fence-token": "7"} {
+			if got := f.methodsWith(name, value); got != "/pawl.v1.KV/Put" {
+				t.Errorf("the calls with %s were %q", name, got)
+			}
+		}
+	}
+}
+
+func TestOnlyARejectedTokenEndsALock(t *testing.T) {
+	for name, want := range map[string]error{"FENCED": errRejected, "GUARDED": nil} {
+		c := newFake(t, reply{codes.FailedPrecondition, name, outcomeFailed}).connect(t, Config{})
+		lock := heldLock(idleClient(t))
+		lock.client = c
+		_, err := lock.Put(t.Context(), "k", "v")
+		wantKind(t, err, ErrFenced)
+		if cause := context.Cause(lock.Context()); cause != want {
+			t.Errorf("after %s, the lock has ended with %v", name, cause)
+		}
+	}
+}
+
+// A foreignContext is unknown to package context, which watches it with a goroutine.
+type foreignContext struct{ context.Context }
+
+func (foreignContext) Value(any) any { return nil }
+
+func TestACallMayEndTogetherWithAForeignContext(t *testing.T) {
+	for range 10_000 {
+		parent, end := context.WithCancel(t.Context())
+		ctx, cancel := withTimeout(foreignContext{parent}, time.Hour)
+		end()
+		cancel() // A nil error of the parent would now cause a panic.
+		<-ctx.Done()
+	}
 }

@@ -31,6 +31,25 @@ func idleClient(t *testing.T) *Client {
 	return &Client{ctx: t.Context(), leases: leases{byID: map[int64]*lease{}}}
 }
 
+// heldLock returns a lock with the token 7, of a client without an engine.
+func heldLock(c *Client) *Lock {
+	l := idleLease(c, 0, 0)
+	l.queued(&acquireResponse{Key: []byte("job/0"), Token: 7, Acquired: true})
+	lock, _ := l.hold()
+	return lock
+}
+
+func TestAListEndsAHeldLockAtOnceUnlessItIsOlder(t *testing.T) {
+	for listed, want := range map[int64]error{6: nil, 7: errKeyGone} {
+		c := idleClient(t)
+		lock := heldLock(c)
+		c.leases.receive(&subscribeResponse{ListedRevision: listed})
+		if cause := context.Cause(lock.Context()); cause != want {
+			t.Errorf("after a list at revision %d, the lock has ended with %v", listed, cause)
+		}
+	}
+}
+
 func TestReportsAndResponsesAgreeInEachOrder(t *testing.T) {
 	for name, test := range map[string]struct {
 		acquired    bool

@@ -15,7 +15,7 @@ import (
 func TestSimultaneousLocks(t *testing.T) {
 	t.Parallel()
 	ctx, c := t.Context(), pawltest.Start(t).Client
-	locks := make([]*pawl.Lock, 1500)
+	locks := make([]*pawl.Lock, 5000)
 	forAll := func(step string, f func(int) error) {
 		start, errs := time.Now(), make(chan error, len(locks))
 		var group sync.WaitGroup
