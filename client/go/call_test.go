@@ -346,3 +346,28 @@ func TestACallMayEndTogetherWithAForeignContext(t *testing.T) {
 		<-ctx.Done()
 	}
 }
+
+// pawl's own method rejects a write that has neither a token nor a sequence number.
+func TestAnUnfencedWriteUsesEtcdsMethodInAFullCluster(t *testing.T) {
+	f := newFake(t, success)
+	f.open = noSpace
+	c := f.connect(t, Config{})
+	_, err := c.Put(t.Context(), "k", "v")
+	wantKind(t, err, nil)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !slices.ContainsFunc(f.calls, func(c fakeCall) bool { return c.method == pb.KV_Put_FullMethodName }) {
+		t.Errorf("the calls were %v", f.calls)
+	}
+}
+
+func TestAWriteWaitsForAFreeSlotUntilItsDeadline(t *testing.T) {
+	c := newFake(t, success).connect(t, Config{Timeout: 20 * time.Millisecond})
+	for range slotCount {
+		c.slots.take(t.Context())
+	}
+	_, err := c.Put(t.Context(), "k", "v")
+	if wantKind(t, err, ErrUnavailable); len(c.slots.busy) != slotCount {
+		t.Error("the write has freed the slot of another")
+	}
+}
