@@ -193,7 +193,7 @@ func (d *driver) execute(ctx context.Context, command string, args []string) (an
 	case "proclaim":
 		return "", d.leadership.Load().Proclaim(ctx, args[0])
 	case "listen":
-		d.listen(ctx)
+		listen(ctx, d.client)
 	case "gets":
 		return "", together(number(args[1]), func(int) error { _, err := d.client.Get(ctx, args[0]); return err })
 	case "bulk":
@@ -341,11 +341,12 @@ func (d *driver) queue(ctx context.Context, name string) (string, error) {
 	return text, err
 }
 
-func (d *driver) listen(ctx context.Context) {
-	d.client.OnConnection(func(bool) { panic("a faulty listener") })
-	d.client.OnConnection(func(isReachable bool) {
+// listen does not refer to the driver, whose locks must be unreachable when the client is closed.
+func listen(ctx context.Context, client *pawl.Client) {
+	client.OnConnection(func(bool) { panic("a faulty listener") })
+	client.OnConnection(func(isReachable bool) {
 		if isReachable {
-			_, err := d.client.Get(ctx, "k")
+			_, err := client.Get(ctx, "k")
 			failed(err)
 		}
 		say("event reachable", isReachable)
