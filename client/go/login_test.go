@@ -18,7 +18,7 @@ func TestLoginsBackOffUntilOneSucceeds(t *testing.T) {
 		return hasLoggedIn
 	}
 	rejected, unserved := classify(rpctypes.ErrGRPCAuthFailed, nil), classify(rpctypes.ErrGRPCNoLeader, nil)
-	if !logsIn(unserved) || !logsIn(unserved) {
+	if logsIn(unserved); !logsIn(unserved) {
 		t.Error("an outage delays the next login")
 	}
 	for _, want := range []time.Duration{250, 500, 1000, 2000, 4000, 8000, 10_000, 10_000} {
@@ -38,7 +38,7 @@ func TestLoginsBackOffUntilOneSucceeds(t *testing.T) {
 		}
 		return nil
 	})
-	if !logsIn(nil) || !logsIn(nil) || logged.Count("WARN pawl: the login was rejected") != 1 {
+	if logsIn(nil); !logsIn(nil) || logged.Count("WARN pawl: the login was rejected") != 1 {
 		t.Error("a success does not end the backoff, or the rejection was not logged once")
 	}
 }

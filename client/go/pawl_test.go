@@ -312,11 +312,7 @@ func TestUsers(t *testing.T) {
 	endpoints := []string{s.Endpoint}
 	own := connect(t, pawl.Config{Endpoints: endpoints, User: "root:root"})
 	must(own.Put(ctx, "k", "without users"))
-	admin := connectEtcd(t, s, "root")
-	must(admin.UserAdd(ctx, "root", "root"))
-	must(admin.RoleAdd(ctx, "root"))
-	must(admin.UserGrantRole(ctx, "root", "root"))
-	must(admin.AuthEnable(ctx))
+	admin := enableUsers(t, s, "root")
 
 	for _, c := range []*pawl.Client{own, connect(t, pawl.Config{Etcd: connectEtcd(t, s, "root")})} {
 		must(admin.UserChangePassword(ctx, "root", "root")) // ends all logins

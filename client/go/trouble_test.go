@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"pawl.invalid/pawl"
 	"pawl.invalid/pawl/pawltest"
 )
@@ -62,6 +64,19 @@ func (r *relay) switchTo(target *pawltest.Server) {
 	r.target, r.connections = target, nil
 }
 
+// enableUsers enables authentication, and returns a client of root. Each user has the role root,
+// and its name as its password.
+func enableUsers(t *testing.T, s *pawltest.Server, users ...string) *clientv3.Client {
+	ctx, admin := t.Context(), connectEtcd(t, s, "root")
+	must(admin.RoleAdd(ctx, "root"))
+	for _, user := range users {
+		must(admin.UserAdd(ctx, user, user))
+		must(admin.UserGrantRole(ctx, user, "root"))
+	}
+	must(admin.AuthEnable(ctx))
+	return admin
+}
+
 func TestAnotherClusterEndsTheClientWithOneError(t *testing.T) {
 	logged := pawl.CaptureLog(t)
 	ctx, r := t.Context(), newRelay(t, server)
@@ -73,7 +88,7 @@ func TestAnotherClusterEndsTheClientWithOneError(t *testing.T) {
 	registration.OnChange(func(is bool) { states <- is })
 
 	r.switchTo(pawltest.Start(t))
-	equal(t, <-states || <-states, false)
+	equal(t, [2]bool{<-states, <-states}, [2]bool{false, false})
 	matches(t, context.Cause(lock.Context()), pawl.ErrLockLost, pawl.ErrClusterIDMismatch)
 	matches(t, view.Err(), pawl.ErrClusterIDMismatch)
 	_, err := c.Get(ctx, "k")
@@ -91,8 +106,9 @@ func TestAnotherClusterEndsTheClientWithOneError(t *testing.T) {
 
 func TestAnotherClusterEndsTheLocksOfAClosedClient(t *testing.T) {
 	t.Parallel()
-	r, other := newRelay(t, server), pawltest.Start(t)
-	c, closed := connect(t, pawl.Config{Endpoints: r.endpoints, Timeout: time.Hour}), make(chan error)
+	r, other := newRelay(t, server), pawltest.Start(t, "--bcrypt-cost", "4")
+	enableUsers(t, other, "root") // Its denials must not hide the mismatch.
+	c, closed := connect(t, pawl.Config{Endpoints: r.endpoints, User: "app:app", Timeout: time.Hour}), make(chan error)
 	matches(t, c.WithLock(t.Context(), "mismatch-closed", func(ctx context.Context, _ *pawl.Lock) error {
 		go func() { closed <- c.Close() }()
 		<-ctx.Done()
@@ -114,18 +130,12 @@ func logins(s *pawltest.Server) (n int) {
 func TestAnOldPasswordCausesFewLoginsAndMayBecomeValidAgain(t *testing.T) {
 	t.Parallel()
 	ctx, s := t.Context(), pawltest.Start(t, "--bcrypt-cost", "4")
-	admin := connectEtcd(t, s, "root")
-	must(admin.RoleAdd(ctx, "root"))
-	for _, user := range []string{"root", "app"} {
-		must(admin.UserAdd(ctx, user, user))
-		must(admin.UserGrantRole(ctx, user, "root"))
-	}
-	must(admin.AuthEnable(ctx))
+	admin := enableUsers(t, s, "root", "app")
 	for _, cfg := range []pawl.Config{{Endpoints: []string{s.Endpoint}, User: "app:app"}, {Etcd: connectEtcd(t, s, "app")}} {
 		c := connect(t, cfg)
 		view, lock := must(c.View(ctx, "k")), must(c.Lock(ctx, "lock", pawl.TTL(time.Hour)))
-		must(admin.UserChangePassword(ctx, "app", "new"))
 		before := logins(s)
+		must(admin.UserChangePassword(ctx, "app", "new"))
 		for range 200 {
 			_, err := c.Get(ctx, "k")
 			matches(t, err, pawl.ErrDenied)
