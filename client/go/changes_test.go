@@ -247,3 +247,12 @@ func TestALoopGetsNothingAfterItsEnd(t *testing.T) {
 		break // The runtime panics if the iterator goes on.
 	}
 }
+
+// A watch at a future revision would stop the heartbeats of all watches on its stream.
+func TestACursorNeverStartsBeyondTheCluster(t *testing.T) {
+	cur := &cursor{revision: 8}
+	wantKind(t, newStub(t, time.Minute, script{"Range": {readAt(5)}}).findTarget(t.Context(), cur), nil)
+	if cur.revision != 5 || cur.target != 5 {
+		t.Errorf("the position is %d, and the target is %d", cur.revision, cur.target)
+	}
+}

@@ -310,3 +310,11 @@ func TestAReportForAnotherLeaseIsIgnored(t *testing.T) {
 	c.leases.receive(&subscribeResponse{Reports: []*lockReport{{Lease: 1, Token: 7, Ended: true}, {Lease: 2, Token: 7, Ended: true}}})
 	wantKind(t, errors.Join(lock.err(), registration.err()), nil)
 }
+
+func TestANewLeaseWakesTheRenewalLoopIfItIsDueFirst(t *testing.T) {
+	c := idleClient(t)
+	c.leases.wake, c.leases.wakeAt = newSignal(), now()+time.Hour
+	if c.keep(1, time.Minute, now(), false); len(c.leases.wake) != 1 {
+		t.Error("the loop sleeps past the first renewal")
+	}
+}
