@@ -298,7 +298,7 @@ func TestOnlyTheLeaseOfAPutIsSingleUse(t *testing.T) {
 	wantKind(t, err, nil)
 	_, err = c.grant(t.Context(), time.Hour, 0) // as for a lock or a registered key
 	wantKind(t, err, nil)
-	if got := f.methodsWith("pawl-single-use", "1"); got != pb.Lease_LeaseGrant_FullMethodName {
+	if got := f.methodsWith("pawl-single-use", "true"); got != pb.Lease_LeaseGrant_FullMethodName {
 		t.Errorf("the marked calls were %q", got)
 	}
 }

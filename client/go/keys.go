@@ -229,7 +229,7 @@ func (w *writer) PutWithTTL(ctx context.Context, key, value string, ttl time.Dur
 	grant, err := call[pb.LeaseGrantResponse](ctx, w.client, request{
 		method:   pb.Lease_LeaseGrant_FullMethodName,
 		in:       &pb.LeaseGrantRequest{TTL: seconds(ttl)},
-		metadata: []string{"pawl-single-use", "1"},
+		metadata: []string{"pawl-single-use", "true"},
 	})
 	if err != nil {
 		return 0, w.notSent(err)
