@@ -114,9 +114,19 @@ def test_exception_at_the_edge_of_the_block_leaves_no_lock(cluster):
     ["", "import gevent.monkey; gevent.monkey.patch_all()", "import eventlet; eventlet.monkey_patch()"],
     ids=["plain", "gevent", "eventlet"],
 )
-def test_exit_releases_the_lock_of_the_main_thread(cluster, patch):
-    run(cluster, f"{patch}\nimport pawl\npawl.connect(timeout=15).lock('job', ttl=600)")
-    assert cluster.queue("job") == []
+def test_exit_releases_only_the_locks_without_a_reference(cluster, patch):
+    program = f"""
+        {patch}
+        import pawl
+
+        client = pawl.connect(timeout=3)
+        client.lock("job", ttl=600)
+        kept, late = client.lock("kept", ttl=600), client.lock("late", ttl=600)
+        client.close()
+        late.release()
+    """
+    run(cluster, program)
+    assert [len(cluster.queue(name)) for name in ("job", "kept", "late")] == [0, 1, 0]
 
 
 def test_signal_handler_releases_a_lock_during_another_call(cluster):
@@ -139,8 +149,7 @@ def test_child_of_multiprocessing_releases_only_its_own_locks(cluster):
         import multiprocessing, pawl
 
         def work():
-            global kept
-            kept = pawl.connect(timeout=15).lock("child", ttl=600)
+            pawl.connect(timeout=15).lock("child", ttl=600)
 
         with pawl.connect(timeout=15) as client, client.lock("parent", ttl=600) as lock:
             child = multiprocessing.get_context("fork").Process(target=work)
@@ -158,9 +167,8 @@ def test_children_get_independent_clients_from_an_unused_one(cluster):
         import multiprocessing, os, pawl
 
         def work(n):
-            global kept
-            kept = client.lock(f"child/{n}", ttl=600)
-            kept.put(f"block/{kept.key.split('/')[-1][:-6]}", "")
+            lock = client.lock(f"child/{n}", ttl=600)
+            lock.put(f"block/{lock.key.split('/')[-1][:-6]}", "")
 
         client = pawl.connect(timeout=15)
         client.on_connection(print)
@@ -213,6 +221,7 @@ def test_child_cannot_use_the_asyncio_client_that_its_parent_has_used(cluster):
             asyncio.run(child())
         assert os.wait()[1] == 0
         loop.run_until_complete(lock.put("k", "parent"))
+        loop.run_until_complete(lock.release())
         loop.run_until_complete(client.close())
     """
     run(cluster, program)

@@ -188,6 +188,19 @@ def test_close_ends_a_backlog_of_changes(client: pawl.Client, name: str) -> None
         next(changes)
 
 
+def test_snapshot_keeps_the_items_of_a_mapping() -> None:
+    items = {"b": pawl.KeyValue("x/b", b"2", 1, 2, 3, 4), "a": pawl.KeyValue("", b"1", 5, 6, 7)}
+    snapshot = pawl.Snapshot(items, 9)
+    assert list(snapshot.items()) == sorted(items.items())
+    assert list(snapshot.values()) == [items["a"], items["b"]]
+    assert (snapshot["b"], snapshot.text("a"), snapshot.get("x/b")) == (items["b"], "1", None)
+
+
+def test_position_of_changes_must_be_an_integer(client: pawl.Client) -> None:
+    with pytest.raises(TypeError):
+        next(client.changes("", 0.5))  # type: ignore[arg-type]
+
+
 def test_password_may_be_a_subclass_of_str(server: Server) -> None:
     class Secret(str):
         pass

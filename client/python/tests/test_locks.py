@@ -1,5 +1,5 @@
 import asyncio
-import gc
+import math
 import signal
 import threading
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -81,6 +81,7 @@ def test_break_ends_the_block_with_its_reason(
     server: Server, client: pawl.Client, name: str
 ) -> None:
     with pytest.raises(pawl.LockLost, match="it hangs"), client.lock(name, ttl=600) as lock:
+        wait_until(lambda: client._core._connection.leases._listed)  # The stream has the reason.
         pawlctl(server, "lock-break", name, "--reason", "it hangs")
         assert lock.wait_lost(60)
         lock.put(name, "")
@@ -93,7 +94,8 @@ def test_waiter_queues_again_if_its_key_is_deleted(client: pawl.Client, name: st
             wait_until(lambda: queue_length(client, name) == 2)
             (key,) = set(client.get_prefix(name)) - {holder.key}
             client.delete(key)
-        assert waiter.result().is_held
+        with waiter.result() as lock:
+            assert lock.is_held
 
 
 def test_lock_is_lost_by_the_clock(pawl_server: Server) -> None:
@@ -108,11 +110,9 @@ def test_lock_is_lost_by_the_clock(pawl_server: Server) -> None:
         assert queue_length(client, "job") == 1  # The delay is still running.
 
 
-def test_close_releases_locks_and_ends_waits(
-    server: Server, client: pawl.Client, name: str
-) -> None:
+def test_close_ends_all_waits(server: Server, client: pawl.Client, name: str) -> None:
     with ThreadPoolExecutor() as pool, server.connect(timeout=30) as other:
-        lock = other.lock(name, ttl=600)
+        other.lock(name, ttl=600)
         leaders = other.observe(name)
         waits: list[Future[Any]] = [
             pool.submit(other.lock, name, ttl=600),
@@ -124,8 +124,6 @@ def test_close_releases_locks_and_ends_waits(
     assert [str(wait.exception()) for wait in waits] == ["the client is closed"] * 3
     assert view.result()
     assert queue_length(client, name) == 0
-    with pytest.raises(pawl.Fenced, match="closed"):
-        lock.put(name, "")
 
 
 def test_close_wakes_an_idle_observer(server: Server, name: str) -> None:
@@ -261,88 +259,83 @@ def test_cancellation_at_any_step_leaves_nothing(server: Server, name: str) -> N
     asyncio.run(main())
 
 
-def test_lock_without_a_variable_is_held_until_the_close(
-    server: Server, client: pawl.Client, name: str
-) -> None:
-    with server.connect(timeout=600) as other:
-        token = other.try_lock(name, ttl=600).token
-        gc.collect()
-        other.put(name, "A release would have been sent before this write.")
-        assert [key.token for key in client.queue(name)] == [token]
-        with ThreadPoolExecutor() as pool:
-            pool.submit(other.lock, name + "/of-an-ended-thread", ttl=600).result()
-    assert queue_length(client, name) == 0
+def test_options_may_be_any_integers(client: pawl.Client, name: str) -> None:
+    class Size(int):
+        pass
+
+    with client.lock(name, shared=1, timeout=10), client.try_lock(name, shared=True):  # type: ignore[arg-type]
+        pass
+    with client.lock(name, permits=Size(2), ttl=Size(60)), client.try_lock(name, permits=2):
+        pass
+    with pytest.raises(TypeError):
+        client.lock(name, permits=2.0, timeout=10)  # type: ignore[arg-type]
 
 
-@pytest.mark.parametrize("style", ["lead", "release", "handed over"])
-def test_close_releases_a_lock_after_its_thread_has(
-    server: Server, client: pawl.Client, name: str, style: str
-) -> None:
-    other = server.connect(timeout=600)
-
-    def work(lock: pawl.Lock) -> None:
-        closing.append(pool.submit(other.close))
-        assert lock.wait_lost(60)
-        with pytest.raises(pawl.NotAcquired):
-            client.try_lock(name)
-        assert not closing[0].done()
-
-    closing: list[Future[None]] = []
-    with ThreadPoolExecutor(1) as pool:
-        if style == "lead":
-            with pytest.raises(pawl.NotApplied, match="closed"):
-                other.lead(name, "me", work, ttl=600)
-        elif style == "release":
-            work(lock := other.lock(name, ttl=600))
-            lock.release()
-        else:
-            lock = pool.submit(other.lock, name, ttl=600).result()
-            with pytest.raises(pawl.LockLost), lock:
-                work(lock)
-    assert not client.holder(name)
+@pytest.mark.parametrize(
+    "options",
+    [
+        *({"ttl": ttl} for ttl in (0, 9_000_000_001, 2**63, math.inf, math.nan)),
+        *({"delay": delay} for delay in (-1, 9_000_000_000, math.inf, math.nan)),
+        *({"timeout": timeout} for timeout in (-1, math.nan)),
+        *({"permits": permits} for permits in (0, 1_000_001, 2**63)),
+        {"permits": 2, "shared": True},
+    ],
+    ids=str,
+)
+def test_option_out_of_range_is_rejected_at_once(options: dict[str, Any]) -> None:
+    with pytest.raises(ValueError, match=next(iter(options))):
+        pawl.aio.connect("127.0.0.1:1").lock("job", **options)
 
 
-def test_close_leaves_the_lock_of_a_slow_thread_to_expire(
-    server: Server, client: pawl.Client, name: str
-) -> None:
-    other = server.connect(timeout=2)
-    with pytest.raises(pawl.LockLost), other.lock(name, ttl=600), ThreadPoolExecutor() as pool:
-        pool.submit(other.close).result()
-    assert client.holder(name)
+def test_largest_ttl_is_granted_in_full(server: Server, client: pawl.Client, name: str) -> None:
+    ttl = 9_000_000_000
+    with client.lock(name, ttl=ttl, permits=1_000_000), client.register(name + "a", "", ttl=ttl):
+        client.put(name + "b", "", ttl=ttl)
+        leases = [f"{pair.lease:x}" for pair in client.get_prefix(name).values()]
+        states = [pawlctl(server, "lease", "timetolive", lease) for lease in leases]
+    assert [f"TTL({ttl}s)" in state for state in states] == [True] * 3
+    for call in (client.put, client.register):
+        with pytest.raises(ValueError, match="ttl"):
+            call(name, "", ttl=ttl + 1)
 
 
-def test_block_may_close_its_client(server: Server, client: pawl.Client, name: str) -> None:
-    with server.connect(timeout=600) as other, pytest.raises(pawl.LockLost, match="closed"):  # noqa: SIM117
-        with other.lock(name, ttl=600) as lock:
-            other.close()
-            assert lock.wait_lost(60)
-            with pytest.raises(pawl.NotAcquired):
-                client.try_lock(name)
-    assert not client.holder(name)
+def test_writer_for_a_token_writes_only_while_that_lock_is_held(pawl_server: Server) -> None:
+    async def put(key: str, token: int) -> None:
+        async with pawl.aio.connect(timeout=30) as other:
+            await other.fenced(key, token).put("reports/asyncio", "")
+
+    pawlctl(pawl_server, "guard", "add", "reports/", "report")
+    with pawl_server.connect(30) as holder, pawl_server.connect(30) as client:
+        with holder.lock("report") as lock:
+            writer = client.fenced(lock.key, lock.token)
+            writes = [
+                lambda: writer.put("reports/a", "1"),
+                lambda: writer.put("reports/b", "", ttl=600),
+                lambda: writer.update("reports/a", lambda old: "2"),
+                lambda: writer.txn(then=[pawl.Put("reports/c", "")]),
+                lambda: writer.delete("reports/b"),
+                lambda: writer.delete_prefix("reports/c"),
+                lambda: asyncio.run(put(lock.key, lock.token)),
+            ]
+            for write in writes:
+                write()
+            with pytest.raises(pawl.Fenced):
+                client.put("reports/a", "the client itself has no fence")
+            with pytest.raises(pawl.Fenced):
+                client.fenced(lock.key, lock.token + 1).put("unguarded", "")
+        pawlctl(pawl_server, "guard", "remove", "reports/")
+        for write in writes:
+            with pytest.raises(pawl.Fenced):
+                write()
+        assert list(client.get_prefix("")) == ["reports/a", "reports/asyncio"]
 
 
-@pytest.mark.parametrize("is_inside", [False, True])
-def test_asyncio_close_releases_a_lock_after_its_block(
-    server: Server, client: pawl.Client, name: str, is_inside: bool
-) -> None:
-    async def work(other: pawl.aio.Client, working: asyncio.Event) -> None:
-        async with other.lock(name, ttl=600):
-            try:
-                if is_inside:
-                    await other.close()
-                working.set()
-                await asyncio.sleep(600)
-            finally:
-                with pytest.raises(pawl.NotAcquired):
-                    await asyncio.to_thread(client.try_lock, name)
+@pytest.mark.parametrize(("key", "token"), [("", 1), (b"", 1), ("k", 0), ("k", -1), ("k", 2**63)])
+def test_writer_needs_a_key_and_a_positive_token(client: pawl.Client, key: str, token: int) -> None:
+    with pytest.raises(ValueError, match="lock key and a positive token"):
+        client.fenced(key, token)
 
-    async def main() -> None:
-        async with pawl.aio.connect(server.endpoint, timeout=600) as other:
-            await other.lock(name + "/own", ttl=600)
-            await asyncio.ensure_future(other.lock(name + "/of-an-ended-task", ttl=600))
-            task = asyncio.create_task(work(other, working := asyncio.Event()))
-            await working.wait()
-        assert isinstance(task.exception(), pawl.LockLost)
 
-    asyncio.run(main())
-    assert queue_length(client, name) == 0
+def test_token_from_the_environment_must_be_converted(client: pawl.Client) -> None:
+    with pytest.raises(TypeError):
+        client.fenced("k", "7")  # type: ignore[arg-type]

@@ -1,6 +1,7 @@
 """What happens to a lock when its process is interrupted, forks or exits."""
 
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -20,7 +21,7 @@ client, name = pawl.connect({endpoint!r}, timeout=30), {name!r}
 """
     proxies = dict.fromkeys(("HTTP_PROXY", "http_proxy", "ALL_PROXY"), "http://127.0.0.1:1")
     return subprocess.Popen(
-        [sys.executable, "-W", "ignore::DeprecationWarning", "-c", head + code],
+        [sys.executable, "-W", "ignore::DeprecationWarning", "-c", head + code, endpoint],
         env={**os.environ, **proxies, "NO_PROXY": "", "no_proxy": ""},
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
@@ -48,13 +49,67 @@ def test_lock_of_a_late_thread_is_released_at_exit(
     code = """
 def late():
     threading.main_thread().join()
-    global lock
     lock = client.lock(name, ttl=600)
     print(lock.is_held)
 threading.Thread(target=late).start()
 """
     assert start(server, name, code).communicate()[0] == "True\n"
     assert not client.get_prefix(name)
+
+
+def test_exit_leaves_the_lock_of_a_daemon_thread_to_expire(
+    server: Server, client: pawl.Client, name: str
+) -> None:
+    code = """
+class Job:
+    def __del__(self):  # This runs while Python finalizes, and cannot reach the client's thread.
+        for _ in range(100):
+            self.lock.release()
+            self.client.close()
+
+def work():
+    with client.lock(name + "/daemon", ttl=600):
+        working.set()
+        threading.Event().wait()
+
+working = threading.Event()
+client = pawl.connect(sys.argv[1], timeout=2)
+job = Job()
+job.client, job.lock = client, client.lock(name + "/global", ttl=600)
+threading.Thread(target=work, daemon=True).start()
+working.wait()
+"""
+    output = start(server, name, code).communicate(timeout=60)[0]
+    assert sorted(re.findall(f"'{name}/(\\w+)'", output)) == ["daemon", "global"]
+    assert len(client.get_prefix(name)) == 2
+
+
+def test_exit_releases_a_lock_that_was_dropped_after_the_close(
+    server: Server, client: pawl.Client, name: str
+) -> None:
+    code = """
+def main():
+    with pawl.connect(sys.argv[1], timeout=2) as client:
+        cycle = [client.lock(name, ttl=600)]
+        cycle.append(cycle)
+main()
+"""
+    assert "still held" in start(server, name, code).communicate(timeout=60)[0]
+    assert not client.get_prefix(name)
+
+
+def test_close_in_a_signal_handler_keeps_the_lock_of_its_thread(server: Server, name: str) -> None:
+    code = """
+other = pawl.connect(sys.argv[1], timeout=2)
+signal.signal(signal.SIGTERM, lambda *_: other.close())
+lock = other.lock(name, ttl=600)
+signal.raise_signal(signal.SIGTERM)
+print(lock.is_held, len(client.queue(name)))
+lock.release()
+print(len(client.queue(name)))
+"""
+    lines = start(server, name, code).communicate(timeout=60)[0].splitlines()
+    assert lines[1:] == ["False 1", "0"]
 
 
 def test_forked_child_leaves_the_lock_to_its_parent(server: Server, name: str) -> None:

@@ -11,9 +11,10 @@ import pytest
 from aiohttp import web
 
 import pawl
-from pawl import _http
+from pawl import _connection, _http
 from pawl._base import now
 from pawl._leases import Lease
+from pawl._messages import RENEW
 from pawl.testing import Server
 
 HEADER = {"cluster_id": "255", "revision": "7"}
@@ -214,6 +215,84 @@ def test_renewal_does_not_wait_for_the_login_of_a_call() -> None:
         await asyncio.wait_for(renewed.wait(), 20)
 
     assert FirstLoginHangs([]).serve(renew, timeout=600) is None
+
+
+def test_only_the_lease_of_a_put_is_marked_as_single_use() -> None:
+    marks = []
+
+    class Granting(Member):
+        async def handle(self, request: web.BaseRequest) -> web.Response:
+            if mark := request.headers.get("Grpc-Metadata-Pawl-Single-Use"):
+                marks.append((request.path, mark))
+            if request.path.endswith("grant"):
+                return web.json_response({"header": HEADER, "ID": "5"})
+            return await super().handle(request)
+
+    async def grant(client: pawl.aio.Client) -> None:
+        await client.put("key", "", ttl=600)
+        await client.fenced("lock/1", 1).put("key", "", ttl=600)
+        await client._connection.leases.grant(600, 0, lambda: None)
+
+    assert Granting(["ok"]).serve(grant, timeout=60) is None
+    assert marks == [("/v3/lease/grant", "1")] * 2
+
+
+class Rejecting(Member):
+    """It rejects all logins until `accepts` is set."""
+
+    accepts, rejections = False, 0
+
+    async def handle(self, request: web.BaseRequest) -> web.Response:
+        if request.path.endswith("authenticate") and not self.accepts:
+            self.rejections += 1
+            error = {"name": "AUTH_FAILED", "retry": False, "code": 3, "message": "wrong password"}
+            return web.json_response(error, status=400)
+        return await super().handle(request)
+
+
+def test_rejected_password_backs_off_to_one_login_in_ten_seconds(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    member, clock, logins = Rejecting([]), [1000.0], []
+    monkeypatch.setattr(_connection, "now", lambda: clock[0])
+
+    async def run(client: pawl.aio.Client) -> None:
+        connection = client._connection
+        channels = [connection.new_channel() for _ in range(3)]  # Those of the background loops.
+        with pytest.raises(pawl.Denied):
+            await client.get("key")
+        monkeypatch.setattr(connection._members, "fail_over", lambda route: None)  # One is down.
+        for step in range(1, 160):
+            clock[0], before = 1000 + step / 4, member.rejections
+            calls = [connection.attempt(each, RENEW, {}, 60) for each in channels]
+            errors = await asyncio.gather(*calls, client.get("key"), return_exceptions=True)
+            assert {repr(error) for error in errors} == {"Denied('wrong password')"}
+            logins.extend([step / 4] * (member.rejections - before))
+        member.accepts = True
+        clock[0] = 1046
+        await client.get("key")
+        connection._token = None  # After a success, concurrent logins are not denied.
+        await asyncio.gather(*(connection.attempt(each, RENEW, {}, 60) for each in channels))
+
+    assert member.serve(run, timeout=60) is None
+    assert logins == [0.25, 0.5, 1, 2, 4, 8, 16, 26, 36]
+
+
+def test_mismatch_logs_one_error_and_leaves_the_listeners_at_false(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    async def run(client: pawl.aio.Client) -> list[bool]:
+        connection, states = client._connection, list[bool]()
+        client.on_connection(states.append)
+        await asyncio.gather(put(client), put(client), return_exceptions=True)
+        await connection.revoke(Lease(2, 600, now()))  # The old cluster answers this request.
+        client.on_connection(states.append)
+        await asyncio.sleep(0)
+        return states
+
+    assert Member([MISMATCH]).serve(run, timeout=60) == [False, False]
+    [record] = caplog.records
+    assert record.levelname == "ERROR" and "restart the program" in record.getMessage()
 
 
 def test_only_a_prompt_response_ends_the_doubling_of_the_health_check_delay() -> None:

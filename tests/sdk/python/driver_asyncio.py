@@ -220,6 +220,7 @@ async def main() -> None:
             except Exception as error:
                 say("error", protocol.describe(error))
         protocol.closing.set()
+        protocol.forget_locks(driver)
 
 
 if __name__ == "__main__":

@@ -8,7 +8,7 @@
 """
 
 from . import aio
-from ._blocking import Client, Lock, Registration, View, connect
+from ._blocking import Client, Lock, Registration, View, Writer, connect
 from ._errors import (
     ClusterIdMismatch,
     Compacted,
@@ -63,6 +63,7 @@ __all__ = [
     "Unavailable",
     "Unsupported",
     "View",
+    "Writer",
     "aio",
     "connect",
 ]

@@ -13,7 +13,7 @@ from datetime import datetime
 from functools import partial
 from typing import Any
 
-from . import _keys, aio
+from . import aio
 from ._base import in_thread
 from ._connection import Listener
 from ._errors import Fenced, LockLost, NotAcquired
@@ -70,14 +70,14 @@ def connect(
 
 
 class Writer:
-    """The write methods shared by `Client` and `Lock`. Writes through a lock are fenced.
+    """The write methods of a `Client`, and the fenced ones of a `Lock` or `Client.fenced()`.
 
     A write is never applied twice, however often it is retried. A write that is interrupted by
     KeyboardInterrupt may have been applied.
     """
 
-    _core: _keys.Writer
-    _thread: LoopThread
+    def __init__(self, core: aio.Writer, thread: LoopThread) -> None:
+        self._core, self._thread = core, thread
 
     def put(self, key: Data, value: Data, *, ttl: float | None = None) -> int:
         """Set `key` to `value`, and return the revision of the write.
@@ -86,7 +86,7 @@ class Writer:
         still runs. A later put replaces or removes the expiry.
 
         Raises:
-            ValueError: `ttl` is not positive.
+            ValueError: `ttl` is out of range.
             NotApplied: Nothing was written (e.g. `Fenced`, `Denied` or `Unavailable`).
             MaybeApplied: It is unknown whether the write was applied.
             ResultLost: The write was applied, but its response is lost.
@@ -165,10 +165,7 @@ class Client(Writer):
     _core: aio.Client
 
     def __init__(self, core: aio.Client) -> None:
-        self._core = core
-        self._thread = LoopThread(
-            core.close, core._end_work_of, core._connection.timeout, core._connection.process
-        )
+        super().__init__(core, LoopThread(core._connection))
 
     def get(self, key: Data) -> KeyValue | None:
         """Return `key` with its value, or None if it does not exist.
@@ -234,7 +231,7 @@ class Client(Writer):
             Unavailable: `timeout` has passed while no member served the request.
             NotApplied: The request was rejected (e.g. `Denied`, `Unsupported` or
                 `ClusterIdMismatch`).
-            ValueError: `ttl` is not positive, a time is negative, or `permits` is invalid.
+            ValueError: `ttl`, `timeout`, `delay` or `permits` is out of range.
         """
         core = self._core.lock(
             name, ttl=ttl, timeout=timeout, delay=delay, shared=shared, permits=permits, owner=owner
@@ -258,11 +255,26 @@ class Client(Writer):
         Raises:
             NotAcquired: The lock is not free.
             NotApplied: The request failed (e.g. `Unavailable`, `Denied` or `Unsupported`).
-            ValueError: `ttl` is not positive, a time is negative, or `permits` is invalid.
+            ValueError: `ttl`, `timeout`, `delay` or `permits` is out of range.
         """
         return self.lock(
             name, ttl=ttl, timeout=0, delay=delay, shared=shared, permits=permits, owner=owner
         )
+
+    def fenced(self, key: Data, token: int) -> Writer:
+        """Return a writer whose writes are applied only while another holder has its lock.
+
+        The writer neither renews nor releases that lock.
+
+        Args:
+            key: The holder's `Lock.key`, or PAWL_LOCK_KEY under `pawlctl lock`.
+            token: Its `Lock.token`, or PAWL_FENCING_TOKEN.
+
+        Raises:
+            ValueError: `key` is empty, or `token` is not a positive 64-bit number.
+            TypeError: `token` is not an integer.
+        """
+        return Writer(self._core.fenced(key, token), self._thread)
 
     def queue(self, name: Data) -> list[LockKey]:
         """Return the holders of a lock, and then its waiters.
@@ -306,7 +318,7 @@ class Client(Writer):
         Raises:
             NotApplied: A campaign was rejected (e.g. `Denied`, `Unsupported` or
                 `ClusterIdMismatch`).
-            ValueError: `ttl` is not positive, or `delay` is negative.
+            ValueError: `ttl` or `delay` is out of range.
             TypeError: `function` is an async function.
             Exception: Whatever `function` raised while the process was the leader.
         """
@@ -373,7 +385,7 @@ class Client(Writer):
             NotApplied: Nothing was written (e.g. `Fenced`, `Denied` or `Unavailable`).
             MaybeApplied: It is unknown whether the write was applied.
             ResultLost: The write was applied, but its response is lost.
-            ValueError: `ttl` is not positive.
+            ValueError: `ttl` is out of range.
         """
         return Registration(self._core.register(key, value, ttl=ttl), self._thread)
 
@@ -394,14 +406,14 @@ class Client(Writer):
         return View(self._thread.run(self._core.view(prefix).__aenter__()), self._thread)
 
     def close(self) -> None:
-        """Release all locks, close all views and registrations, and close the connections.
+        """Ask the lock holders to stop, end all views and registrations, and reject new calls.
 
-        This also happens when Python exits. A lock that another thread has acquired, or whose block
-        is running, passes on only when that thread releases it or ends. This waits up to the
-        timeout for that, and then leaves the lock to expire. If it is called inside a lock's block,
-        the client closes in the background.
+        `is_held` becomes false, but a lock is renewed until the program releases it or has no
+        reference to it. This call waits up to the timeout for that, unless it is made inside a
+        lock's block. The thread and the connections end after the last lock. When Python exits, the
+        client is closed, and a lock that is still held after the wait expires.
         """
-        self._thread.close(waits=not self._core._prepare_close(threading.current_thread()))
+        self._thread.close(waits=not self._core._connection.is_in_block(threading.current_thread()))
 
     def __enter__(self) -> Client:
         return self
@@ -449,7 +461,7 @@ class Lock(Writer):
 
     Leaving a `with` block releases the lock. If the lock was lost before the end of the block, the
     block raises `LockLost`. Without a block, the lock is held until `release()`, or until the
-    client is closed.
+    client is closed and the program has no reference to the lock.
 
     Raises:
         LockLost: The lock was lost before the end of the block.
@@ -467,8 +479,7 @@ class Lock(Writer):
     _core: aio.Lock
 
     def __init__(self, core: aio.Lock, thread: LoopThread) -> None:
-        self._core, self._thread = core, thread
-        core._worker = threading.current_thread()
+        super().__init__(core, thread)
         # A signal handler may raise before the caller has the lock, or while `with` exits.
         core._owner = weakref.ref(self, lambda _: thread.post(core._release_orphan))
         try:
@@ -510,13 +521,13 @@ class Lock(Writer):
 
         If no member responds, a warning is logged, and the lock expires after its TTL.
         """
-        self._core._worker = None  # A client that is closing takes no calls, but polls for this.
+        self._core._inside = None
         self._thread.finish(self._core.release)
 
     def __enter__(self) -> Lock:
         self._core._is_kept = False
         self._core._enter_once()
-        self._core._worker = threading.current_thread()
+        self._core._inside = threading.current_thread()
         if not self.is_held:
             self.release()
             raise self.loss or Fenced(f"lock {self.name!r} was released")

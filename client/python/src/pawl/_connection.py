@@ -10,13 +10,16 @@ import inspect
 import itertools
 import math
 import random
+import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from . import _errors as errors
 from ._base import Process, log, now
+from ._closing import Closing
 from ._http import Channel, Code, Failure, Headers, Route, name_of
 from ._leases import Lease, Leases
 from ._members import Members
@@ -34,6 +37,9 @@ _POOL = 8  # The number of channels for calls. Renewals and the two streams have
 _SLOW = 0.05  # An attempt that is cancelled after this many seconds causes a failover.
 _RESTART_DELAY = 0.1  # The delay in seconds before a crashed loop is restarted.
 _USABLE = 0.9  # The fraction of the timeout during which a new attempt may start.
+_LOGIN_DELAY_MIN, _LOGIN_DELAY_MAX = 0.25, 10  # Bounds of the backoff after a rejected password.
+_TIME_SLICE = 0.005  # For how many seconds an iterator's backlog may keep the event loop.
+_RESTART = "this client has stopped; if the cluster was restored, restart the program"
 
 # These are error names from docs/reference/errors.md.
 _BAD_LOGIN = ("AUTH_FAILED", "NO_PASSWORD_USER")
@@ -126,7 +132,7 @@ class Loop:
             task.get_loop().call_later(_RESTART_DELAY, self._restart, error)
 
     def _restart(self, error: BaseException) -> None:
-        if self._is_stopped or self._connection.end:
+        if self._is_stopped or not self._connection.is_running:
             return
         try:
             self._start()
@@ -141,16 +147,20 @@ class Connection:
     def __init__(self, settings: Settings) -> None:
         self.timeout = settings.timeout
         self.idle_timeout = max(self.timeout, 0.3)  # In seconds. A stream idle for this long fails.
-        self.end: errors.NotApplied | None = None  # Why the client has terminated, if it has.
+        self.end: errors.NotApplied | None = None  # Why the client rejects new work, if it does.
         self.on_end: set[Callable[[], object]] = set()
-        self.locks: set[Lock] = set()  # Those that are requested, and not yet released.
+        # The locks that are requested and not yet released. A lease refers to its lock until `end`.
+        self.locks: weakref.WeakSet[Lock] = weakref.WeakSet()
         self.process = Process()
         self._settings = settings
-        self._served_at = self._warned_at = -math.inf
-        self._is_closed = False
+        self._served_at = self._warned_at = self._yielded_at = -math.inf
+        self._is_shut_down = False
         self._cluster_id = ""  # Empty until the first response.
         self._is_pawl = False  # A response has shown that the server is pawl and not etcd.
         self._token: str | None = None  # None if a login is needed; empty if authentication is off.
+        # This creates a copy of the password's rejection, until a login works again.
+        self._denial: Callable[[], Failure] | None = None
+        self._denied_since = self._next_login_at = 0.0
         self._session: _Session | None = None
         self._logging_in, self._opening = asyncio.Lock(), asyncio.Lock()
         self._sequences = itertools.count(_SLOTS, _SLOTS)
@@ -164,7 +174,12 @@ class Connection:
         self._revocations: set[asyncio.Task[None]] = set()
         self.listening, self.reachable = asyncio.Lock(), Flag(self)
         self._members = Members(self, settings.endpoints)
-        self.leases, self.watches = Leases(self), Watches(self)
+        self.leases, self.watches, self.closing = Leases(self), Watches(self), Closing(self)
+
+    @property
+    def is_running(self) -> bool:
+        """Whether the background loops run. After `close()`, they do while a lock is held."""
+        return not self._is_shut_down and not isinstance(self.end, errors.ClusterIdMismatch)
 
     def new_channel(self) -> Channel:
         channel = Channel(self._settings, len(self._channels))
@@ -175,6 +190,13 @@ class Connection:
         """Raise a copy of the error that terminated the client, if there is one."""
         if self.end:
             raise type(self.end)(*self.end.args)
+
+    async def take_turns(self) -> None:
+        """Let renewals and other tasks run during a backlog, and raise as `check()` does."""
+        if now() > self._yielded_at + _TIME_SLICE:
+            await asyncio.sleep(0)
+            self._yielded_at = now()
+        self.check()
 
     async def call[R: Response](
         self,
@@ -250,7 +272,8 @@ class Connection:
         """
 
         def accept(message: R) -> None:
-            self.check()
+            if not self.is_running:
+                self.check()
             receive(self._accept(route, message))
 
         if not channel.failures:
@@ -280,7 +303,7 @@ class Connection:
     def warn(self, state: str, reason: object, failing_since: float = math.inf) -> None:
         """Log at most one warning per call timeout, since thousands of waiters may fail at once."""
         self._record_outage(failing_since)
-        if not self.end and now() > self._warned_at + self.timeout:
+        if self.is_running and now() > self._warned_at + self.timeout:
             self._warned_at = now()
             log.warning("%s: %s", state, reason)
 
@@ -295,11 +318,11 @@ class Connection:
         return Loop(self, name, run)
 
     def spawn[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
-        """Run `work` in the background, at most until the client is closed."""
+        """Run `work` in the background, at most until the engine shuts down."""
         task = asyncio.create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
-        if self._is_closed:
+        if self._is_shut_down:
             task.cancel()
         return task
 
@@ -325,42 +348,42 @@ class Connection:
         task.add_done_callback(self._revocations.discard)
         return task
 
-    def stop(self, reason: errors.NotApplied) -> None:
-        """Reject all further calls, except for revocations."""
-        self.end = self.end or reason
+    def stop(self) -> None:
+        """Reject all further calls except for revocations, and ask the lock holders to stop."""
+        self.end = self.end or errors.NotApplied("the client is closed")
         for notify in list(self.on_end):
             notify()
-        self._release_idle_locks()
-
-    def _release_idle_locks(self) -> None:
         for lock in list(self.locks):
-            lock._release_if_idle()
+            lock._stop()
 
-    async def close(self) -> None:
-        """Wait for the work under locks and for revocations, then close all tasks and channels."""
-        if self.process.is_forked:
-            return
+    def spare_current_task(self) -> None:
+        """Do not cancel the caller at the shutdown. It may be a listener that closes its client."""
+        self._tasks -= {asyncio.current_task()}
+
+    def is_in_block(self, caller: object) -> bool:
+        """Return whether a task or thread would wait in vain for its own block. Thread-safe."""
+        return any(lock._inside is caller for lock in self.locks)
+
+    async def finish_revocations(self) -> None:
+        """Wait for the pending revocations, however many, while the cluster serves requests."""
+        while self._revocations:
+            await asyncio.wait(self._revocations, timeout=self.timeout)
+            if now() > self._served_at + self.timeout / 2:
+                break
+
+    async def shut_down(self) -> None:
+        """Wait for revocations, and then close all tasks and channels."""
         session, self._session = self._session, None
-        deadline = now() + self.timeout
         try:
-            while self.locks and now() < deadline:
-                await asyncio.sleep(0.01)  # An event loop has to poll for the end of a thread.
-                self._release_idle_locks()
-            while self._revocations:
-                await asyncio.wait(self._revocations, timeout=self.timeout)
-                if now() > self._served_at + self.timeout / 2:
-                    break
+            await self.finish_revocations()
             if session:  # No other client is waiting for the session's lease, so wait only briefly.
                 await asyncio.wait([self.revoke(session.lease)], timeout=self.timeout / 5)
         finally:
-            while self.locks:
-                self.locks.pop()._lease = None  # It is still in use, and is left to expire.
-            tasks = self._tasks - {asyncio.current_task()}  # A listener may close its client.
-            for task in tasks:
+            for task in self._tasks:
                 task.cancel()
-            self._is_closed = True
+            self._is_shut_down = True
             await asyncio.gather(
-                *tasks, *map(Channel.aclose, self._channels), return_exceptions=True
+                *self._tasks, *map(Channel.aclose, self._channels), return_exceptions=True
             )
 
     # ---- one attempt
@@ -391,14 +414,28 @@ class Connection:
         return self._token
 
     async def _authenticate(self, channel: Channel) -> str:
+        """Log in. A login is costly for a member, so a rejection also answers the next attempts."""
+        if (denial := self._denial) and now() < self._next_login_at:
+            await asyncio.sleep(0)  # A caller that retries at once must not block the event loop.
+            raise denial()
+        self._next_login_at = math.inf  # After a rejection, only one login is sent at a time.
         body = {"name": self._settings.user, "password": self._settings.password}
+        delay, token = 0.0, ""
         try:
-            login = await self._post(channel, AUTHENTICATE, body)
+            token = (await self._post(channel, AUTHENTICATE, body)).token
         except Failure as failure:
+            if failure.name in _BAD_LOGIN:
+                if not self._denial:
+                    self._denied_since = now()
+                fields = failure.route, failure.code, failure.text, failure.outcome, failure.name
+                self._denial = partial(Failure, *fields)
+                delay = min(max(now() - self._denied_since, _LOGIN_DELAY_MIN), _LOGIN_DELAY_MAX)
             if failure.name != "AUTH_NOT_ENABLED":
                 raise
-            return ""
-        return login.token
+        finally:
+            self._next_login_at = now() + delay
+        self._denial = None
+        return token
 
     async def _open_session(self, channel: Channel, token: str | None) -> _Session | None:
         """Return the session. None means that the cluster is too full to grant one."""
@@ -487,7 +524,8 @@ class Connection:
                     route, Code.FAILED_PRECONDITION, text, "unknown", "CLUSTER_ID_MISMATCH"
                 )
         self._served_at = now()
-        self.reachable.set(True)
+        if self.is_running:  # After a mismatch, a late response is no recovery.
+            self.reachable.set(True)
         return response
 
     # ---- after a failed attempt
@@ -513,9 +551,11 @@ class Connection:
         """Prepare the next attempt, and return whether there should be one."""
         log.debug("request attempt failed: %s", failure)
         if failure.name == "CLUSTER_ID_MISMATCH":
-            self.stop(
-                errors.ClusterIdMismatch(f"{failure}; create a new client after disaster recovery")
-            )
+            if self.is_running:
+                self.end = errors.ClusterIdMismatch(f"{failure}; {_RESTART}")
+                log.error("%s", self.end)
+                self.reachable.set(False)
+                self.stop()
             return False
         self._allow_for_proxies(failure, path, write)
         if failure.name and not failure.may_retry:  # The member is serving requests.
@@ -553,9 +593,7 @@ class Connection:
         if write.is_uncertain:
             return errors.MaybeApplied(f"the write may have been applied: {failure}")
         if failure.name == "CLUSTER_ID_MISMATCH":
-            return errors.ClusterIdMismatch(
-                f"{failure}; create a new client after disaster recovery"
-            )
+            return errors.ClusterIdMismatch(f"{failure}; {_RESTART}")
         if failure.name in _FENCED:
             return errors.Fenced(failure.text)
         if failure.name == "INVALID_FENCE":

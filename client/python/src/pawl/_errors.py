@@ -26,7 +26,7 @@ class Unsupported(NotApplied):
 
 
 class ClusterIdMismatch(NotApplied):
-    """The cluster ID has changed, as it does after disaster recovery. Create a new client."""
+    """The cluster ID has changed, as it does after disaster recovery. Restart the program."""
 
 
 class Unavailable(NotApplied):

@@ -1,5 +1,6 @@
 """Writes, range reads, and local copies of a range that a watch keeps up to date."""
 
+import base64
 import math
 from collections.abc import AsyncGenerator, Callable, Iterable
 from contextlib import suppress
@@ -7,7 +8,8 @@ from contextlib import suppress
 from . import _types as types
 from ._connection import Connection
 from ._errors import Compacted, NotApplied, ResultLost
-from ._http import Code, code_of, name_of
+from ._http import Code, Headers, code_of, name_of
+from ._leases import check_ttl
 from ._messages import (
     DELETE,
     GRANT,
@@ -30,16 +32,25 @@ from ._watches import Watch
 _PAGE_BYTES = 3 * 2**18  # In base64, this is 1 MiB.
 _FIRST_PAGE_KEYS = 16
 _PAGE_KEYS_MAX = 1000
+# A member revokes a lease with this mark once its key has left it, so it must serve only one put.
+_SINGLE_USE = {"Grpc-Metadata-Pawl-Single-Use": "1"}
+
+
+def fence_of(key: Data, token: int) -> Headers:
+    """Return the metadata with which a write is applied only while that lock key holds."""
+    encoded = base64.b64encode(to_bytes(key)).decode()
+    return {"pawl-fence-key-bin": encoded, "pawl-fence-token": str(token)}
 
 
 class Writer:
-    """The write methods shared by `Client` and `Lock`. Writes through a lock are fenced.
+    """The write methods of a `Client`, and the fenced ones of a `Lock` or `Client.fenced()`.
 
     A write is never applied twice, however often it is retried. A write that is cancelled may have
     been applied.
     """
 
-    _connection: Connection
+    def __init__(self, connection: Connection, fence: Headers | None = None) -> None:
+        self._connection, self._fence = connection, fence
 
     async def put(self, key: Data, value: Data, *, ttl: float | None = None) -> int:
         """Set `key` to `value`, and return the revision of the write.
@@ -48,17 +59,17 @@ class Writer:
         still runs. A later put replaces or removes the expiry.
 
         Raises:
-            ValueError: `ttl` is not positive.
+            ValueError: `ttl` is out of range.
             NotApplied: Nothing was written (e.g. `Fenced`, `Denied` or `Unavailable`).
             MaybeApplied: It is unknown whether the write was applied.
             ResultLost: The write was applied, but its response is lost.
         """
         body: Json = {"key": to_bytes(key), "value": to_bytes(value)}
         if ttl is not None:
-            if not 0 < ttl < math.inf:
-                raise ValueError("ttl must be positive and finite")
+            check_ttl(ttl)
             # Nothing renews the lease, so it expires even if the put fails.
-            body["lease"] = str((await self._prepare(GRANT, {"TTL": math.ceil(ttl)})).ID)
+            grant = await self._prepare(GRANT, {"TTL": math.ceil(ttl)}, _SINGLE_USE)
+            body["lease"] = str(grant.ID)
         return (await self._write(PUT, body)).header.revision
 
     async def delete(self, key: Data) -> int:
@@ -147,12 +158,22 @@ class Writer:
     async def _get(self, key: Data) -> KeyValue | None:
         return types.first_of((await self._prepare(RANGE, {"key": to_bytes(key)})).kvs)
 
-    async def _prepare[R: Response](self, method: Method[R], body: Json) -> R:
+    def _check(self) -> None:
+        """Raise if no further request may be sent."""
+        self._connection.check()
+
+    async def _prepare[R: Response](
+        self, method: Method[R], body: Json, headers: Headers | None = None
+    ) -> R:
         """Make a call that changes no key, and that may therefore be repeated."""
-        return await self._connection.call(method, body)
+        self._check()
+        return await self._connection.call(method, body, headers=headers)
 
     async def _write[R: Response](self, method: Method[R], body: Json) -> R:
-        return await self._connection.call(method, body, is_write=True)
+        self._check()
+        return await self._connection.call(
+            method, body, is_write=True, headers=self._fence, check=self._check
+        )
 
 
 async def read_page[R: Response](connection: Connection, method: Method[R], request: Json) -> R:

@@ -19,10 +19,20 @@ if TYPE_CHECKING:
     from ._connection import Connection, Loop
 
 ENDED = "the lease expired or was revoked"
-UNLISTED = "the lock key was deleted while the lock event stream was disconnected"
+_UNLISTED = "the lock key was deleted while the lock event stream was disconnected"
+_TTL_MAX = 9_000_000_000  # The longest lease that a member grants, in seconds.
 _BLOCK = 2**24  # The number of lease IDs that one Subscribe stream covers.
 _BATCH = 1000  # The maximum number of leases in one renewal call.
 _ELECTION = 0.6  # How many seconds a renewal may take during a leader election.
+
+
+def check_ttl(ttl: float, delay: float = 0) -> None:
+    """Raise ValueError unless a member can grant a lease for `ttl` and a lock-delay."""
+    if not (ttl > 0 and delay >= 0 and ttl + delay <= _TTL_MAX):
+        raise ValueError(
+            f"ttl must be positive, delay must not be negative, and their sum must be at most "
+            f"{_TTL_MAX} s: got {ttl} and {delay}"
+        )
 
 
 @dataclass
@@ -104,6 +114,14 @@ class Leases:
     def forget(self, lease: Lease) -> None:
         self._leases.pop(lease.id, None)
 
+    def is_kept(self, lease: Lease) -> bool:
+        return lease.id in self._leases
+
+    def is_valid(self, lease: Lease) -> bool:
+        """Return whether a lock's lease is still renewed, and there is no sign of a loss."""
+        is_renewed = self._connection.is_running and self.is_kept(lease) and not lease.end
+        return is_renewed and lease.time_left() > 0 and self.confirmation_left(lease) > 0
+
     def track_key(self, lease: Lease, response: Acquisition) -> None:
         """Keep `lease` up to date with the key that Acquire has returned."""
         self._stream = self._stream or self._connection.start_loop("lock events", self._subscribe)
@@ -119,7 +137,7 @@ class Leases:
 
     async def _expire(self) -> None:
         """Notify the owner of each lease whose TTL or confirmation has expired."""
-        while not self._connection.end:
+        while self._connection.is_running:
             delay = min(self._shortest_ttl / 3, 1)  # Timers stop while the machine is suspended.
             for lease in list(self._leases.values()):
                 left = min(lease.time_left(), self.confirmation_left(lease))
@@ -130,7 +148,7 @@ class Leases:
             await asyncio.sleep(delay)
 
     async def _renew_all(self) -> None:
-        while not self._connection.end:
+        while self._connection.is_running:
             leases = [lease for lease in self._leases.values() if not lease.end]
             self._shortest_ttl = min((lease.ttl for lease in leases), default=math.inf)
             due_at = min((lease.renewed_at + lease.ttl / 3 for lease in leases), default=math.inf)
@@ -184,7 +202,7 @@ class Leases:
 
     async def _subscribe(self) -> None:
         body = [{"block": str(self._block)}]
-        while not self._connection.end:
+        while self._connection.is_running:
             try:
                 error = await self._connection.stream(self._reports, SUBSCRIBE, body, self._receive)
             finally:
@@ -218,7 +236,7 @@ class Leases:
             reason = report.reason.decode(errors="replace")
             lease.end = reason or "the lock key was deleted"
         elif is_missing_from_list:
-            lease.end = UNLISTED
+            lease.end = _UNLISTED
         elif report and report.holds:
             lease.holder_token = report.holder_token
         lease.notify()

@@ -1,24 +1,23 @@
 """Locks and leaderships: managing the lease, waiting for the grant, and detecting a loss."""
 
 import asyncio
-import base64
 import getpass
 import math
 import os
 import random
 import socket
 import threading
+import weakref
 from collections.abc import Generator
-from contextlib import suppress
 from typing import Any
 
 from ._base import log, next_change, now
 from ._connection import Connection, is_transient
 from ._errors import ClusterIdMismatch, Fenced, LockLost, NotAcquired, PawlError
 from ._http import name_of
-from ._keys import Writer
-from ._leases import UNLISTED, Lease
-from ._messages import ACQUIRE, HISTORY, PUT, Json, Method, Response
+from ._keys import Writer, fence_of
+from ._leases import Lease, check_ttl
+from ._messages import ACQUIRE, PUT, Json, Method, Response
 from ._types import Data, to_bytes, to_text
 
 _POSITION_LOST = ("LEASE_NOT_FOUND", "LOCK_LOST")
@@ -65,13 +64,13 @@ class Lock(Writer):
         timeout: float | None,
         delay: float,
     ) -> None:
-        has_negative_time = delay < 0 or (timeout is not None and timeout < 0)
-        if not ttl > 0 or has_negative_time:
-            raise ValueError("ttl must be positive, and timeout and delay must not be negative")
+        check_ttl(ttl, delay)
+        if timeout is not None and not timeout >= 0:
+            raise ValueError(f"timeout must not be negative: got {timeout}")
+        super().__init__(connection)
         self.name = to_text(name)
         # These are set when the lock is granted.
         self.key, self.token, self.holder_token = "", 0, 0
-        self._connection = connection
         self._request = {"name": to_bytes(name), **mode}
         self._ttl, self._timeout, self._delay = ttl, timeout, delay
         self._loop: asyncio.AbstractEventLoop | None = None  # None until the wait begins.
@@ -79,8 +78,6 @@ class Lock(Writer):
         self._changed = asyncio.Event()
         self._owner: object = None  # A weak reference to the blocking lock, until the release.
         self._is_kept = False  # It outlives the blocking lock, because no block has entered it.
-        # Who works under the lock, until the release: who has acquired it, or entered its block.
-        self._worker: asyncio.Task[Any] | threading.Thread | None = None
         self._revocation: asyncio.Task[None] | None = None
         # The first item records how the lock ended: a LockLost for a loss, or None for a release.
         # This is a list because any thread may detect the end, and append() is atomic.
@@ -91,9 +88,9 @@ class Lock(Writer):
             "timed out confirming that the lock key still exists "
             f"(after {ttl + connection.idle_timeout:g} s)"
         )
-        # `Client.close()` ends the block of a held lock with this error, but it is a release.
+        # `Client.close()` asks the holder to stop with this error, but keeps renewing the lease.
         self._closed = self._lost("the client is closed")
-        self._inside: asyncio.Task[Any] | None = None  # The task in `async with`.
+        self._inside: asyncio.Task[Any] | threading.Thread | None = None  # Who is in its block.
         self._was_entered = False
         self._earlier_cancels = 0  # That task's cancellation count before the block.
         self._has_cancelled = False  # A loss has cancelled that task.
@@ -141,7 +138,7 @@ class Lock(Writer):
         If no member responds, a warning is logged, and the lock expires after its TTL.
         """
         self._start_release()
-        if self._revocation and not self.loss:
+        if self._revocation and self.loss in (None, self._closed):
             await asyncio.wait([self._revocation], timeout=self._connection.timeout)
 
     def __await__(self) -> Generator[Any, None, Lock]:
@@ -153,15 +150,15 @@ class Lock(Writer):
         if not self.is_held:
             await self.release()
             raise self.loss or Fenced(f"lock {self.name!r} was released")
-        self._inside = self._worker = asyncio.current_task()
-        if self._inside:
-            self._earlier_cancels = self._inside.cancelling()
+        self._inside = task = asyncio.current_task()
+        if task:
+            self._earlier_cancels = task.cancelling()
         return self
 
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         task, self._inside = self._inside, None
         is_own_cancel = self._has_cancelled
-        if task and is_own_cancel:
+        if isinstance(task, asyncio.Task) and is_own_cancel:
             is_own_cancel = task.uncancel() <= self._earlier_cancels
         await self.release()
         is_cancel = isinstance(error, asyncio.CancelledError)
@@ -190,7 +187,6 @@ class Lock(Writer):
                 f"this request for lock {self.name!r} was already awaited; call lock() again"
             )
         self._loop = asyncio.get_running_loop()
-        self._worker = self._worker or asyncio.current_task()
         self._connection.locks.add(self)
         deadline = now() + (math.inf if self._timeout is None else self._timeout)
         try:
@@ -240,6 +236,7 @@ class Lock(Writer):
             # After a pause or an outage, a grant may be outdated, so wait for a renewal first.
             if lease.is_granted and lease.time_left() > self._ttl / 3:
                 self.key, self.holder_token = to_text(response.key), lease.holder_token
+                self._fence = fence_of(self.key, lease.token)
                 self.token = lease.token
                 return
             if lease.error:
@@ -266,10 +263,11 @@ class Lock(Writer):
         lease, self._lease = self._lease, None
         if not lease:
             return
-        is_release = not self.loss or (self.loss is self._closed and lease.time_left() > 0)
+        leases = self._connection.leases
+        is_release = not self.loss or (self.loss is self._closed and leases.is_valid(lease))
         if self._delay and not is_release:
             # The lock-delay exists for this case, so the lease must be left to expire.
-            self._connection.leases.forget(lease)
+            leases.forget(lease)
         else:
             self._revocation = self._connection.revoke(lease)
 
@@ -282,16 +280,15 @@ class Lock(Writer):
         self._connection.locks.discard(self)
         self._drop_lease()
 
-    def _release_if_idle(self) -> None:
-        """End the hold, but keep the lease while a task or a thread may work under the lock."""
-        worker = self._worker
-        is_running = worker and (
-            not worker.done() if isinstance(worker, asyncio.Future) else worker.is_alive()
-        )
-        if is_running and self.token and self._lease and not self._lease.end:
-            self._end_hold()
-        else:
+    def _stop(self) -> None:
+        """End a wait, or ask the holder to stop. Only the program then refers to this object."""
+        lease = self._lease
+        if not self.token or not lease or lease.end:
             self._start_release()
+        elif lease.notify == self._notify:  # Otherwise, this has been done before.
+            self._end_hold()
+            lease.notify = lambda: None
+            self._connection.closing.locks.append((weakref.ref(self), self.name, lease))
 
     def _release_orphan(self) -> None:
         if self._is_kept and self.is_held:
@@ -339,50 +336,22 @@ class Lock(Writer):
                 self._loop.call_soon_threadsafe(self._handle_end)
 
     def _handle_end(self) -> None:
-        if self.loss and self._lease:
+        if self._lease and self.loss not in (None, self._closed):
             self._connection.leases.forget(self._lease)
-            if self._lease.end == UNLISTED:
-                lookup = self._connection.spawn(self._look_up_break(self.loss))
-                lookup.add_done_callback(lambda _: self._announce_end())
-                return
-        self._announce_end()
-
-    async def _look_up_break(self, loss: LockLost) -> None:
-        """Add to `loss` the reason why the lock was broken, if the key's history has one."""
-        with suppress(PawlError, LookupError, TimeoutError):
-            async with asyncio.timeout(min(self._connection.timeout, self._ttl) / 3):
-                body = {"key": to_bytes(self.key), "limit": 1}
-                page = await self._connection.call(HISTORY, body)
-            last = page.changes[0].kv
-            value = to_text(last.value) if last else ""
-            if value.startswith(_RESERVED):
-                loss.args = self._lost(value.removeprefix(_RESERVED)).args
-
-    def _announce_end(self) -> None:
         self._ended.set()
-        if self.loss and self._inside and not self._has_cancelled:
+        if self.loss and isinstance(self._inside, asyncio.Task) and not self._has_cancelled:
             self._has_cancelled = True
             self._inside.cancel()
 
     # ---- fenced writes
 
-    def _check_held(self) -> None:
+    def _check(self) -> None:
         if not self.is_held:
             raise Fenced(str(self.loss or f"lock {self.name!r} is not held"))
 
-    async def _prepare[R: Response](self, method: Method[R], body: Json) -> R:
-        self._check_held()
-        return await super()._prepare(method, body)
-
     async def _write[R: Response](self, method: Method[R], body: Json) -> R:
-        check = self._check_held
-        check()
-        key = base64.b64encode(to_bytes(self.key)).decode()
-        fence = {"pawl-fence-key-bin": key, "pawl-fence-token": str(self.token)}
         try:
-            return await self._connection.call(
-                method, body, is_write=True, headers=fence, check=check
-            )
+            return await super()._write(method, body)
         except PawlError as error:
             if name_of(error) == "FENCED":
                 self._end(self._lost(str(error)))

@@ -33,6 +33,7 @@ class Observer(Mirror):
             for _, revision in groupby(events, lambda event: event.kv.mod_revision):
                 for event in revision:
                     self._apply(event)
+                await self._connection.take_turns()
                 yield self._leader()
             events = await self.next()
 

@@ -10,7 +10,7 @@ from ._connection import Connection, Flag, Listener, Loop
 from ._errors import ClusterIdMismatch, NotApplied, PawlError
 from ._http import name_of
 from ._keys import Mirror
-from ._leases import ENDED, Lease
+from ._leases import ENDED, Lease, check_ttl
 from ._messages import TXN, Pair
 from ._types import Data, to_bytes, to_text
 
@@ -30,8 +30,7 @@ class Registration:
     """
 
     def __init__(self, connection: Connection, key: Data, value: Data, ttl: float) -> None:
-        if not ttl > 0:
-            raise ValueError("ttl must be positive")
+        check_ttl(ttl)
         self._connection, self._key, self._value = connection, to_text(key), to_bytes(value)
         self._mirror = Mirror(connection, {"key": to_bytes(key)})
         self._lease = _no_lease(ttl)
@@ -105,7 +104,8 @@ class Registration:
                     f"failed to refresh the registration of key {self._key!r}", step
                 )
         except PawlError as error:
-            log.error("registration of key %r failed permanently: %s", self._key, error)
+            if not self._connection.end:
+                log.error("registration of key %r failed permanently: %s", self._key, error)
             self._registered.set(False)
             self._end()
 

@@ -58,19 +58,10 @@ class Snapshot(Mapping[str, KeyValue]):
     """An immutable mapping of the keys under a prefix at one revision, sorted by full key."""
 
     def __init__(self, pairs: Mapping[str, KeyValue] | Pairs, revision: int) -> None:
+        self._given: dict[bytes, KeyValue] = {}  # The items of a mapping, which are kept as is.
         if not isinstance(pairs, Pairs):
-            converted = (
-                Pair(
-                    to_bytes(key),
-                    kv.mod_revision,
-                    kv.value,
-                    kv.create_revision,
-                    kv.version,
-                    kv.lease,
-                )
-                for key, kv in pairs.items()
-            )
-            pairs = Pairs.of(sorted(converted, key=_key_of))
+            self._given = {to_bytes(key): kv for key, kv in pairs.items()}
+            pairs = Pairs.of([Pair(key, 0, self._given[key].value) for key in sorted(self._given)])
         self._pairs, self._revision = pairs, revision
 
     @property
@@ -93,17 +84,17 @@ class Snapshot(Mapping[str, KeyValue]):
 
     def values(self) -> ValuesView[KeyValue]:
         """Return the `KeyValue` objects, sorted by key."""
-        return _Values(self)
+        return ValuesView(self) if self._given else _Values(self)
 
     def items(self) -> ItemsView[str, KeyValue]:
         """Return the keys with their `KeyValue` objects, sorted by key."""
-        return _Items(self)
+        return ItemsView(self) if self._given else _Items(self)
 
     def __getitem__(self, key: Data) -> KeyValue:
         pair = self._pairs.get(to_bytes(key))
         if pair is None:
             raise KeyError(key)
-        return to_key_value(pair)
+        return self._given.get(pair.key) or to_key_value(pair)
 
     def __iter__(self) -> Iterator[str]:
         return (pair.key.decode("utf-8", "surrogateescape") for pair in self._pairs.in_order())

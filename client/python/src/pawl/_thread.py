@@ -19,7 +19,8 @@ from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from typing import Any
 
-from ._base import Process, log, now
+from ._base import log, now
+from ._connection import Connection
 from ._errors import MaybeApplied, NotApplied
 
 
@@ -74,28 +75,22 @@ class _Tracer:
 
 
 class LoopThread:
-    """An event loop in a daemon thread. `cleanup` runs on `close()` or when the process exits.
+    """An event loop in a daemon thread, which ends with its engine. An exit calls `close()`.
 
     The first call starts the thread, so a forked child can use an instance that its parent has not.
     """
 
-    def __init__(
-        self,
-        cleanup: Callable[[], Coroutine[Any, Any, None]],
-        end_work_of: Callable[[threading.Thread], None],
-        timeout: float,
-        process: Process,
-    ) -> None:
-        self._cleanup, self._end_work_of = cleanup, end_work_of
+    def __init__(self, connection: Connection) -> None:
+        self._connection, self.process = connection, connection.process
         # The loop counts as blocked after this many seconds without an iteration.
-        self._stall_timeout = min(max(timeout, 1), 3600)
-        self.process = process
+        self._stall_timeout = 1.1 * min(max(connection.timeout, 1), 3600)
         self._loop: _Loop | None = None  # None until the thread is started.
         self._starting = threading.RLock()
         self._hub = 0  # The thread ID of the hub, the greenlet that schedules all others.
-        self._is_closed = False
+        self._is_closed = False  # New calls are rejected, but locks can still be released.
+        self._has_ended = False  # The loop would not finish another task.
         self._closing = asyncio.Event()
-        atexit.register(self._close_at_exit)
+        atexit.register(self.close)
         self._add_finalizer()
         multiprocessing.util.register_after_fork(self, LoopThread._add_finalizer)
 
@@ -129,9 +124,9 @@ class LoopThread:
                 loop.close()
 
     def post(self, function: Callable[[], object]) -> bool:
-        """Have the loop call `function`. Return False if the client is unused, closed or forked."""
+        """Have the loop call `function`. Return False if this process has no running loop."""
         with suppress(RuntimeError):  # The loop is closed.
-            if self._loop and not self.process.is_forked and not self._is_closed:
+            if self._loop and not self.process.is_forked and not sys.is_finalizing():
                 self._loop.call_soon_threadsafe(function)
                 return True
         return False
@@ -154,15 +149,16 @@ class LoopThread:
 
         def start() -> None:
             nonlocal task
-            task = asyncio.create_task(work)
-            task.add_done_callback(lambda _: done.release())
+            if not self._has_ended:
+                task = asyncio.create_task(work)
+                task.add_done_callback(lambda _: done.release())
 
         def cancel() -> None:
             if task:
                 task.cancel()
 
         try:
-            is_stuck = self.post(start) and not self._wait(done, is_wait)
+            is_stuck = not self._is_closed and self.post(start) and not self._wait(done, is_wait)
             if is_stuck:
                 may_have_run = task is not None or (self._loop and not self._loop.is_closed())
                 if may_have_run:
@@ -190,26 +186,26 @@ class LoopThread:
         done.acquire()
 
         def start() -> None:
-            asyncio.create_task(end()).add_done_callback(lambda _: done.release())
+            if not self._has_ended:
+                asyncio.create_task(end()).add_done_callback(lambda _: done.release())
 
         if self.post(start):
             self._wait(done)
 
     def close(self, *, waits: bool = True) -> None:
-        self._is_closed = True
-        if self._loop and not self.process.is_forked:  # A forked child does not have the thread.
-            with suppress(RuntimeError):  # The loop is closed.
-                self._loop.call_soon_threadsafe(self._closing.set)
-            if not waits or not self._wait(self._loop.running):
-                return
-            self._loop.running.release()
-        self._finalizer.cancel()
-        atexit.unregister(self._close_at_exit)
+        connection, self._is_closed = self._connection, True
+        # No lock counts as held from now on, even before the event loop has run.
+        connection.end = connection.end or NotApplied("the client is closed")
+        if not self._loop or self.process.is_forked:  # A forked child does not have the thread.
+            self._unregister()
+        elif self.post(self._closing.set) and waits:
+            self.finish(connection.closing.wait)
+            if not connection.closing.locks and self._wait(self._loop.running):
+                self._loop.running.release()
 
-    def _close_at_exit(self) -> None:
-        # The main thread has ended, but under gevent and eventlet its `is_alive()` stays true.
-        self._end_work_of(threading.current_thread())
-        self.close()
+    def _unregister(self) -> None:
+        self._finalizer.cancel()
+        atexit.unregister(self.close)
 
     def _may_block(self) -> bool:
         """Return False in the event loop or the hub, where a destructor or handler may run.
@@ -221,14 +217,17 @@ class LoopThread:
 
     def _wait(self, done: threading.Lock, waits_forever: bool = False) -> bool:
         """Acquire `done`. Give up if the loop is blocked, for example on the caller's mutex."""
-        iterations = None  # The loop's iteration count before the last wait.
+        iterations, idle = -1, 0.0  # The loop's iteration count, and the seconds since it changed.
         while self._may_block() and self._loop and not self._loop.is_closed():
-            is_blocked = iterations == self._loop.iterations
-            if is_blocked and not waits_forever:
+            if iterations != self._loop.iterations:
+                iterations, idle = self._loop.iterations, 0
+            if idle >= self._stall_timeout and not waits_forever:
                 break
-            iterations = self._loop.iterations
-            if done.acquire(timeout=self._stall_timeout * 1.1):
+            # The loop of a closed client may end at any moment, without running what was posted.
+            step = 0.02 if self._is_closed else self._stall_timeout
+            if done.acquire(timeout=step):
                 return True
+            idle += step
         return done.acquire(blocking=False)
 
     def _add_finalizer(self) -> None:
@@ -238,7 +237,7 @@ class LoopThread:
     def _end_child(self) -> None:
         """Close an inherited client in a multiprocessing child, which discards atexit handlers."""
         if multiprocessing.parent_process():
-            self._close_at_exit()
+            self.close()
 
     def _hide_from_greenlets(self) -> None:
         """Hide the loop from other greenlets, unless this is an OS thread (no parent greenlet)."""
@@ -266,12 +265,16 @@ class LoopThread:
                     with suppress(MemoryError):
                         log.exception("the client's event loop failed")
         finally:
+            self._unregister()
             loop.close()
             loop.running.release()
 
     async def _serve(self) -> None:
         await self._closing.wait()
-        await self._cleanup()
+        engine = self._connection.closing.start()
+        # This wait must not hold other tasks, because their results may refer to locks.
+        await asyncio.wait([engine])
         # Fail the pending calls of other threads, each with the error that matches its outcome.
         while calls := asyncio.all_tasks() - {asyncio.current_task()}:
             await asyncio.wait(calls)
+        self._has_ended = True

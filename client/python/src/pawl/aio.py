@@ -6,6 +6,7 @@ async with pawl.aio.connect() as client, client.lock("report") as lock:
 """
 
 import asyncio
+import operator
 from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Sequence
 from contextlib import aclosing, closing, suppress
 from datetime import UTC, datetime
@@ -14,7 +15,8 @@ from typing import Any
 from . import _keys, _settings
 from . import _types as types
 from ._connection import Connection, Listener, Loop
-from ._errors import ClusterIdMismatch, NotApplied, PawlError
+from ._errors import ClusterIdMismatch, PawlError
+from ._keys import Writer
 from ._lock import Lock, default_owner
 from ._messages import HISTORY, INSPECT, LEADER, Json, WatchEvent
 from ._observer import Observer
@@ -24,9 +26,9 @@ from ._snapshot import Pairs, Snapshot
 from ._types import Change, Data, Event, KeyValue, LockKey, to_bytes, to_text
 from ._watches import Watch
 
-__all__ = ["Client", "Lock", "Registration", "View", "connect"]
+__all__ = ["Client", "Lock", "Registration", "View", "Writer", "connect"]
 
-_CLOSED = "the client is closed"
+_PERMITS_MAX = 1_000_000  # The limit of a member.
 
 
 def connect(
@@ -47,16 +49,13 @@ def connect(
     return Client(Connection(_settings.resolve(endpoints, timeout, ca, cert, key, user, password)))
 
 
-class Client(_keys.Writer):
+class Client(Writer):
     """A client, from `connect()`. All tasks of one event loop may share it.
 
     Each call that sends a request raises `NotApplied` after `close()`, or in a process that was
     forked after the client's first call. A key or value that is neither str nor bytes raises
     `TypeError`.
     """
-
-    def __init__(self, connection: Connection) -> None:
-        self._connection = connection
 
     async def get(self, key: Data) -> KeyValue | None:
         """Return `key` with its value, or None if it does not exist.
@@ -119,13 +118,13 @@ class Client(_keys.Writer):
         """Return a lock for `async with` or `await`. See `pawl.Client.lock()` for the options.
 
         Raises:
-            ValueError: `ttl` is not positive, a time is negative, or `permits` is invalid.
+            ValueError: `ttl`, `timeout`, `delay` or `permits` is out of range.
                 See `Lock` for errors raised while waiting.
         """
-        if permits is not None and (shared or permits < 1):
-            raise ValueError("permits must be at least 1, and cannot be combined with shared")
+        if permits is not None and (shared or not 1 <= permits <= _PERMITS_MAX):
+            raise ValueError(f"permits must be from 1 to {_PERMITS_MAX}, and excludes shared")
         value = to_bytes(default_owner() if owner is None else owner)
-        mode = {"shared": shared, "permits": permits or 0, "value": value}
+        mode = {"shared": bool(shared), "permits": operator.index(permits or 0), "value": value}
         return Lock(self._connection, name, mode, ttl, timeout, delay)
 
     def try_lock(
@@ -141,12 +140,24 @@ class Client(_keys.Writer):
         """Like `lock()`, but `NotAcquired` is raised immediately if the lock is not free.
 
         Raises:
-            ValueError: `ttl` is not positive, a time is negative, or `permits` is invalid.
+            ValueError: `ttl`, `timeout`, `delay` or `permits` is out of range.
                 See `Lock` for errors raised while waiting.
         """
         return self.lock(
             name, ttl=ttl, timeout=0, delay=delay, shared=shared, permits=permits, owner=owner
         )
+
+    def fenced(self, key: Data, token: int) -> Writer:
+        """Return a writer that is fenced by another holder's lock. See `pawl.Client.fenced()`.
+
+        Raises:
+            ValueError: `key` is empty, or `token` is not a positive 64-bit number.
+            TypeError: `token` is not an integer.
+        """
+        token = operator.index(token)
+        if not to_bytes(key) or not 0 < token < 2**63:
+            raise ValueError(f"a fence needs a lock key and a positive token: got {key!r}, {token}")
+        return Writer(self._connection, _keys.fence_of(key, token))
 
     async def queue(self, name: Data) -> list[LockKey]:
         """Return the holders of a lock, and then its waiters.
@@ -186,7 +197,7 @@ class Client(_keys.Writer):
         Raises:
             NotApplied: A campaign was rejected (e.g. `Denied`, `Unsupported` or
                 `ClusterIdMismatch`).
-            ValueError: `ttl` is not positive, or `delay` is negative.
+            ValueError: `ttl` or `delay` is out of range.
             Exception: Whatever `function` raised while the process was the leader.
         """
         while True:
@@ -236,13 +247,14 @@ class Client(_keys.Writer):
         async with aclosing(self._batches(prefix, after)) as batches:
             async for batch in batches:
                 for event in batch:
+                    await self._connection.take_turns()
                     yield types.to_event(event)
 
     def register(self, key: Data, value: Data, *, ttl: float = 10) -> Registration:
         """Return an ephemeral key that lasts as long as this process, for `async with` or `await`.
 
         Raises:
-            ValueError: `ttl` is not positive. See `Registration` for errors of the put.
+            ValueError: `ttl` is out of range. See `Registration` for errors of the put.
         """
         return Registration(self._connection, key, value, ttl)
 
@@ -255,18 +267,15 @@ class Client(_keys.Writer):
         return View(self._connection, prefix)
 
     async def close(self) -> None:
-        """Release all locks, close all views and registrations, and close the connections.
+        """Ask the lock holders to stop, and close the client. See `pawl.Client.close()`.
 
-        A lock that another task has acquired, or whose block is running, passes on only when that
-        task releases it or ends. This waits up to the timeout for that, and then leaves the lock to
-        expire. If it is called inside a lock's block, the client closes in the background.
+        If the event loop ends while a lock is still held, the lock expires after its TTL.
         """
-        is_in_block = self._prepare_close(asyncio.current_task())
-        self._connection.stop(NotApplied(_CLOSED))
-        if is_in_block:
-            self._connection.spawn(self._connection.close())
-        else:
-            await self._connection.close()
+        if self._connection.process.is_forked:
+            return
+        self._connection.closing.start()
+        if not self._connection.is_in_block(asyncio.current_task()):
+            await self._connection.closing.wait()
 
     async def __aenter__(self) -> Client:
         return self
@@ -274,27 +283,10 @@ class Client(_keys.Writer):
     async def __aexit__(self, *exception: object) -> None:
         await self.close()
 
-    def _prepare_close(self, caller: object) -> bool:
-        """End the caller's work under locks without a block. Return whether it is in a block.
-
-        Any thread may call this. Afterwards no lock is held, even before the event loop has run.
-        """
-        self._connection.end = self._connection.end or NotApplied(_CLOSED)
-        own = [lock for lock in list(self._connection.locks) if lock._worker is caller]
-        for lock in own:
-            if not lock._was_entered:
-                lock._worker = None
-        return any(lock._was_entered for lock in own)
-
-    def _end_work_of(self, worker: object) -> None:
-        """Let `close()` release the locks of a thread that has ended. Any thread may call this."""
-        for lock in list(self._connection.locks):
-            if lock._worker is worker:
-                lock._worker = None
-
     async def _batches(self, prefix: Data, after: int) -> AsyncGenerator[list[WatchEvent]]:
         """Yield the changes in lists, so that the blocking client seldom switches threads."""
-        with closing(Watch(self._connection, types.prefix_range(prefix), max(after, 0))) as watch:
+        position = max(operator.index(after), 0)
+        with closing(Watch(self._connection, types.prefix_range(prefix), position)) as watch:
             await self._connection.persist("failed to start a watch", watch.check_access)
             while True:  # The check may have lowered the position.
                 yield [event for event in await watch.next() if event.kv.mod_revision > after]
