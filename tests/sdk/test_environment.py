@@ -270,7 +270,7 @@ def test_only_endpoint_that_leads_back_to_the_old_cluster_is_rejected(
     assert holder("lock job ttl=600").isdigit()
     assert holder("register web/a one ttl=600") == holder("view config/") == "ok"
     holder.wait_for_view("")
-    assert watcher(f"changes job/ {cluster.revision()}") == "ok"
+    assert watcher(f"changes job/ {cluster.revision()}") == holder("listen") == "ok"
     assert waiter("get k") == "-"
     waiter.send("lock job ttl=600")
     watcher.event("change")
@@ -283,3 +283,4 @@ def test_only_endpoint_that_leads_back_to_the_old_cluster_is_rejected(
     for client in (holder, waiter, watcher):
         assert client("get k") == client("put k v") == "error cluster-id-mismatch"
     assert old.revision() == revision
+    assert until(lambda: holder.all_events("reachable")) == ["false"]

@@ -19,7 +19,7 @@ def test_lock_passes_on_in_order_with_rising_tokens(start, cluster):
     assert int(second.receive()) == tokens[1]
     assert first("held") == "false"
     assert first("fenced-put k late") == "error fenced"
-    assert second.exit() == 0  # closing the client releases its lock
+    assert second.exit() == 0  # a driver gives up its locks when it exits
     assert int(third.receive()) == tokens[2]
     assert first.events == []
 
@@ -90,13 +90,30 @@ def test_holder_that_is_paused_beyond_its_ttl_cannot_write(start, cluster):
 
 
 def test_break_is_noticed_with_its_reason(start, cluster):
-    client = start()
-    assert client("lock job ttl=3600").isdigit()
+    """Only an open stream brings the reason. A grant to a waiter shows that it is open."""
+    first, client = start(), start()
+    assert first("lock job ttl=3600").isdigit()
+    client.send("lock job ttl=3600")
+    until(lambda: len(cluster.queue("job")) == 2)
+    assert first("unlock") == "ok"
+    assert client.receive().isdigit()
     cluster.ctl("lock-break", "job", "--reason", "it hangs")
     assert "it hangs" in client.event("lost")
     assert client("held") == "false"
     assert client("fenced-increment n") == "error fenced"
     assert cluster.get("n") is None
+
+
+@pytest.mark.cluster(size=1)
+def test_missed_break_is_noticed_without_a_lookup_in_the_history(start, cluster, network):
+    network.set(reads_requests=True)
+    client = start()
+    assert client("lock job ttl=3600").isdigit()
+    network.cut()
+    cluster.ctl("lock-break", "job", "--reason", "unseen")
+    network.heal()
+    assert "unseen" not in client.event("lost")
+    assert network.count("changes") == 0
 
 
 def test_server_rejects_the_write_of_a_holder_that_has_missed_its_break(start, cluster, network):
@@ -172,7 +189,7 @@ def test_lost_lock_without_a_delay_is_revoked(start, cluster, network):
 
 
 @pytest.mark.cluster(size=1)
-def test_close_releases_a_held_lock_without_its_delay(start, cluster):
+def test_lock_that_is_given_up_at_the_close_has_no_delay(start, cluster):
     client = start()
     assert client("lock job ttl=600 delay=600").isdigit()
     assert client.exit() == 0
