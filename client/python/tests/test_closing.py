@@ -241,7 +241,7 @@ def test_end_of_the_event_loop_releases_no_referenced_lock(
     server: Server, client: pawl.Client, name: str, ending: str
 ) -> None:
     async def main() -> pawl.aio.Lock | None:
-        async with pawl.aio.connect(server.endpoint, timeout=1) as other:
+        async with other:
             lock = await other.lock(name, ttl=600)
             if ending == "entered":
                 await lock.__aenter__()
@@ -249,8 +249,18 @@ def test_end_of_the_event_loop_releases_no_referenced_lock(
             await lock.release()
         return None if ending == "dropped" else lock
 
+    other = pawl.aio.connect(server.endpoint, timeout=1)
     asyncio.run(main())
+    asyncio.run(other.close())
     assert bool(client.holder(name)) == (ending in ("kept", "entered"))
+
+
+def test_lock_can_be_examined_after_its_event_loop_has_ended() -> None:
+    lock, loop = pawl.aio.connect("127.0.0.1:1").lock("job"), asyncio.new_event_loop()
+    lock._loop = loop
+    loop.close()
+    lock._end_hold()
+    assert not lock.is_held
 
 
 def test_block_that_delays_the_end_of_the_event_loop_keeps_its_lock(

@@ -1,9 +1,12 @@
 import asyncio
 import math
+import os
 import signal
 import threading
 from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import nullcontext
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 from conftest import pawlctl, wait_until
@@ -257,6 +260,69 @@ def test_cancellation_at_any_step_leaves_nothing(server: Server, name: str) -> N
 
     held = asyncio.Event()
     asyncio.run(main())
+
+
+@pytest.mark.parametrize("is_stopped", [False, True])
+@pytest.mark.parametrize("error", [pawl.Fenced, KeyError])
+def test_stop_hides_only_the_errors_that_follow_from_it(
+    client: pawl.Client, name: str, is_stopped: bool, error: type[Exception]
+) -> None:
+    def work(lock: pawl.Lock) -> None:
+        assert not lock.wait_lost(0.06)  # The stop is polled, and must not be imagined.
+        if is_stopped:
+            stop.set()
+        raise error
+
+    stop = threading.Event()
+    with nullcontext() if is_stopped and error is pawl.Fenced else pytest.raises(error):
+        client.lead(name, "me", work, stop=stop)
+
+
+@pytest.mark.parametrize(
+    ("is_lost", "error", "expected"),
+    [
+        (True, None, pawl.LockLost),
+        (True, pawl.Fenced, pawl.LockLost),
+        (True, KeyError, KeyError),
+        (False, pawl.Fenced, pawl.Fenced),
+    ],
+)
+def test_blocking_block_raises_the_loss_unless_it_has_an_error_of_its_own(
+    client: pawl.Client, name: str, is_lost: bool, error: Any, expected: Any
+) -> None:
+    with pytest.raises(expected), client.lock(name) as lock:
+        if is_lost:
+            client.delete(lock.key)
+            assert lock.wait_lost(60)
+        if error:
+            raise error
+
+
+def test_lost_lock_begins_no_block_and_gives_its_reason(client: pawl.Client, name: str) -> None:
+    lock = client.lock(name)
+    client.delete(lock.key)
+    assert lock.wait_lost(60)
+    with pytest.raises(pawl.Fenced, match="deleted"):
+        lock.put(name, "")
+    with patch.object(os, "getpid", return_value=-1), pytest.raises(pawl.Fenced, match="process"):
+        lock.put(name, "")
+    with pytest.raises(pawl.LockLost), lock:
+        pytest.fail("the block has begun")
+
+
+def test_dropped_lock_is_released_if_its_block_began_or_it_is_lost(
+    client: pawl.Client, name: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    client.lock(name + "/kept", ttl=600)
+    client.lock(name + "/entered", ttl=600).__enter__()
+    lock = client.lock(name + "/lost", ttl=600)
+    core = lock._core
+    client.delete(lock.key)
+    assert lock.wait_lost(60)
+    del lock
+    wait_until(lambda: core._revocation and not client.holder(name + "/entered"))
+    assert client.holder(name + "/kept")
+    assert ["entered" in record.getMessage() for record in caplog.records] == [True]
 
 
 def test_options_may_be_any_integers(client: pawl.Client, name: str) -> None:

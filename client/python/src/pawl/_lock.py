@@ -285,7 +285,7 @@ class Lock(Writer):
         lease = self._lease
         if not self.token or not lease or lease.end:
             self._start_release()
-        elif lease.notify == self._notify:  # Otherwise, this has been done before.
+        else:
             self._end_hold()
             lease.notify = lambda: None
             self._connection.closing.locks.append((weakref.ref(self), self.name, lease))
