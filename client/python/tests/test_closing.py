@@ -8,6 +8,7 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
+from contextvars import Context, ContextVar
 
 import pytest
 from conftest import wait_until
@@ -171,6 +172,39 @@ def test_close_releases_a_lock_in_a_garbage_cycle(
         cycle.append(cycle)
         del cycle
     assert not client.holder(name)
+
+
+def test_thread_keeps_no_task_or_context_that_refers_to_a_lock(
+    server: Server, client: pawl.Client, name: str
+) -> None:
+    def job() -> None:
+        ContextVar[list[pawl.Lock]]("job").set(locks := [])
+        locks.append(other.lock(name, ttl=600))
+
+    with server.connect(timeout=10) as other:
+        Context().run(job)
+    assert not client.holder(name)
+
+
+def test_asyncio_engine_keeps_no_task_or_context_that_refers_to_a_lock(
+    server: Server, client: pawl.Client, name: str
+) -> None:
+    async def job(other: pawl.aio.Client) -> pawl.aio.Lock:
+        ContextVar[list[pawl.aio.Lock]]("job").set(locks := [])
+        locks.append(await other.lock(name, ttl=600))
+        return locks[0]
+
+    async def main() -> None:
+        async with pawl.aio.connect(server.endpoint, timeout=1) as other:
+            with client.lock(name):
+                await other.get(name)  # An idle connection keeps the context that has opened it.
+                task = asyncio.create_task(job(other))
+                await asyncio.to_thread(wait_until, lambda: len(client.queue(name)) == 2)
+            await task
+            del task
+        await asyncio.to_thread(wait_until, lambda: not client.holder(name))
+
+    asyncio.run(main())
 
 
 def test_block_may_close_its_client(server: Server, client: pawl.Client, name: str) -> None:

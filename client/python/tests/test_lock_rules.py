@@ -513,7 +513,9 @@ async def test_close_revokes_the_lease_of_a_referenced_lock_only_if_its_key_is_g
 
 
 @simulated
-async def test_lock_that_is_released_and_dropped_is_revoked_once(aio: Client, member: Member) -> None:
+async def test_lock_that_is_released_and_dropped_is_revoked_once(
+    aio: Client, member: Member
+) -> None:
     lock = await take(aio)
     await aio.close()
     await lock.release()

@@ -172,7 +172,9 @@ async def test_feed_outlasts_any_other_error_of_the_stream(
 
 
 @simulated
-async def test_failing_stream_is_an_outage_only_after_the_timeout(aio: Client, member: Member) -> None:
+async def test_failing_stream_is_an_outage_only_after_the_timeout(
+    aio: Client, member: Member
+) -> None:
     states: list[bool] = []
     aio.on_connection(states.append)
     await follow(aio)

@@ -3,6 +3,7 @@
 import _thread
 import asyncio
 import logging
+import math
 import os
 import sys
 import time
@@ -48,7 +49,8 @@ async def next_change(changed: asyncio.Event, timeout: float | None = None) -> N
     """Wait until the event is set again, or `timeout` has passed."""
     changed.clear()
     with suppress(TimeoutError):
-        async with asyncio.timeout(timeout):
+        # Even a cancelled timer keeps the caller's context variables until it is due.
+        async with asyncio.timeout(None if timeout == math.inf else timeout):
             await changed.wait()
 
 

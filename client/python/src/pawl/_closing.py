@@ -4,6 +4,7 @@ import asyncio
 import gc
 import weakref
 from contextlib import suppress
+from contextvars import Context
 from typing import TYPE_CHECKING
 
 from ._base import log, now
@@ -33,7 +34,7 @@ class Closing:
         self._connection.spare_current_task()
         if not self._task:
             self._connection.stop()
-            self._task = asyncio.create_task(self._run())
+            self._task = asyncio.create_task(self._run(), context=Context())
         return self._task
 
     async def wait(self) -> None:

@@ -13,6 +13,7 @@ import random
 import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import asynccontextmanager
+from contextvars import Context
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -39,7 +40,7 @@ _RESTART_DELAY = 0.1  # The delay in seconds before a crashed loop is restarted.
 _USABLE = 0.9  # The fraction of the timeout during which a new attempt may start.
 _LOGIN_DELAY_MIN, _LOGIN_DELAY_MAX = 0.25, 10  # Bounds of the backoff after a rejected password.
 _TIME_SLICE = 0.005  # For how many seconds an iterator's backlog may keep the event loop.
-_RESTART = "this client has stopped; if the cluster was restored, restart the program"
+_RESTART = "the client has stopped, so restart the program"
 
 # These are error names from docs/reference/errors.md.
 _BAD_LOGIN = ("AUTH_FAILED", "NO_PASSWORD_USER")
@@ -123,7 +124,7 @@ class Loop:
     def _start(self) -> None:
         self.task = self._connection.spawn(self._run())
         self.task.set_name(f"pawl: {self._name}")
-        self.task.add_done_callback(self._on_stream_done)
+        self.task.add_done_callback(self._on_stream_done, context=Context())
 
     def _on_stream_done(self, task: asyncio.Task[None]) -> None:
         error = asyncio.CancelledError() if task.cancelled() else task.exception()
@@ -319,9 +320,10 @@ class Connection:
 
     def spawn[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Run `work` in the background, at most until the engine shuts down."""
-        task = asyncio.create_task(work)
+        # A copy of the caller's context variables could keep a reference to a lock for ever.
+        task = asyncio.create_task(work, context=Context())
         self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        task.add_done_callback(self._tasks.discard, context=Context())
         if self._is_shut_down:
             task.cancel()
         return task

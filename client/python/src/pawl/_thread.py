@@ -17,6 +17,7 @@ import time
 import weakref
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
+from contextvars import Context
 from typing import Any
 
 from ._base import log, now
@@ -105,7 +106,7 @@ class LoopThread:
             return
         try:
             with self._starting:
-                self._start_with(_Loop())
+                self._start_with(Context().run(_Loop))
         except (OSError, RuntimeError) as error:
             raise NotApplied(f"cannot start the client's background thread: {error}") from error
 
@@ -127,7 +128,8 @@ class LoopThread:
         """Have the loop call `function`. Return False if this process has no running loop."""
         with suppress(RuntimeError):  # The loop is closed.
             if self._loop and not self.process.is_forked and not sys.is_finalizing():
-                self._loop.call_soon_threadsafe(function)
+                # The caller's context variables may refer to a lock, so the loop gets no copy.
+                self._loop.call_soon_threadsafe(function, context=Context())
                 return True
         return False
 
