@@ -234,7 +234,7 @@ def test_only_the_lease_of_a_put_is_marked_as_single_use() -> None:
         await client._connection.leases.grant(600, 0, lambda: None)
 
     assert Granting(["ok"]).serve(grant, timeout=60) is None
-    assert marks == [("/v3/lease/grant", "1")] * 2
+    assert marks == [("/v3/lease/grant", "true")] * 2
 
 
 class Rejecting(Member):

@@ -33,7 +33,7 @@ _PAGE_BYTES = 3 * 2**18  # In base64, this is 1 MiB.
 _FIRST_PAGE_KEYS = 16
 _PAGE_KEYS_MAX = 1000
 # A member revokes a lease with this mark once its key has left it, so it must serve only one put.
-_SINGLE_USE = {"Grpc-Metadata-Pawl-Single-Use": "1"}
+_SINGLE_USE = {"Grpc-Metadata-Pawl-Single-Use": "true"}
 
 
 def fence_of(key: Data, token: int) -> Headers:
