@@ -48,6 +48,10 @@ final class Tls {
   private static final Pattern KEY =
       Pattern.compile("-----BEGIN (RSA |EC |)PRIVATE KEY-----([A-Za-z0-9+/=\\s]+)-----END");
 
+  /** Members accept such a block in a CA file, but the JDK takes every block for a certificate. */
+  private static final Pattern REVOCATION_LIST =
+      Pattern.compile("-----BEGIN X509 CRL-----[^-]*-----END X509 CRL-----");
+
   private static final Integer DNS_NAME = 2; // the type of an alternative name
 
   // In DER, an element is a tag, a length and the content. A length from 0x80 on has the long form:
@@ -217,7 +221,9 @@ final class Tls {
     // A joined bundle may have a byte order mark before each certificate.
     String text = Files.readString(Path.of(file), ISO_8859_1).replace("\357\273\277-", "-");
     try {
-      var in = new ByteArrayInputStream(text.getBytes(ISO_8859_1));
+      var in =
+          new ByteArrayInputStream(
+              REVOCATION_LIST.matcher(text).replaceAll("").getBytes(ISO_8859_1));
       var all = CertificateFactory.getInstance("X.509").generateCertificates(in);
       if (all.isEmpty()) {
         throw new IOException(file + " does not contain a valid certificate");

@@ -96,6 +96,49 @@ class ConnectTest {
   }
 
   @Test
+  void readsEveryCaOfAFileThatHasRevocationLists(@TempDir Path directory) throws Exception {
+    Files.writeString(directory.resolve("index"), "");
+    Files.writeString(directory.resolve("conf"), "[ca]\ndefault_ca=d\n[d]\ndatabase=index\n");
+    openssl(directory, "req -x509 -subj /CN=other -nodes -out other -keyout key -newkey ed25519");
+    openssl(
+        directory,
+        "req -x509 -subj /CN=u -nodes -out crt -keyout key -newkey ed25519 -addext subjectAltName=IP:127.0.0.1");
+    openssl(
+        directory,
+        "ca -config conf -gencrl -crldays 1 -md default -cert crt -keyfile key -out crl");
+    String cert = directory.resolve("crt").toString();
+    var factory =
+        Tls.context(null, cert, directory.resolve("key").toString(), false)
+            .getServerSocketFactory();
+    try (ServerSocket server =
+        factory.createServerSocket(0, 9, InetAddress.getByName("127.0.0.1"))) {
+      Programs.inThread(
+          () -> {
+            while (true) {
+              Socket accepted = server.accept();
+              Programs.inThread(() -> respond(accepted));
+            }
+          });
+      Pawl.Builder builder = Pawl.builder().environment(Map.of()).timeout(Duration.ofMinutes(1));
+      builder.endpoints("127.0.0.1:" + server.getLocalPort());
+      for (String parts : List.of("crt crl", "crl crt", "other crl crt crl")) {
+        try (Client client = builder.ca(join(directory, parts)).connect()) {
+          assertTrue(client.get("k").isEmpty());
+        }
+      }
+      assertThrows(IllegalArgumentException.class, builder.ca(join(directory, "crl"))::connect);
+    }
+  }
+
+  private static Path join(Path directory, String names) throws IOException {
+    StringBuilder text = new StringBuilder();
+    for (String name : names.split(" ")) {
+      text.append(Files.readString(directory.resolve(name)));
+    }
+    return Files.writeString(directory.resolve("joined"), text);
+  }
+
+  @Test
   void verifiesNamesAndChecksHealthWithTls(@TempDir Path directory) throws Exception {
     openssl(
         directory,
