@@ -90,10 +90,18 @@ public final class Driver {
         }
       }
       driver.isClosing = true;
-      for (Acquirer acquirer : driver.acquirers) {
-        if (acquirer != null) {
-          acquirer.thread.shutdown(); // The client waits for a live thread that holds a lock.
-        }
+      driver.dropLocks();
+    }
+  }
+
+  /** Leaves the locks to the client, which releases those without a reference when it is closed. */
+  private void dropLocks() {
+    lock = null;
+    lastLeadership = null;
+    bulkLocks.clear();
+    for (Acquirer acquirer : acquirers) {
+      if (acquirer != null) {
+        acquirer.thread.shutdown(); // A live thread could still unlock its locks.
       }
     }
   }

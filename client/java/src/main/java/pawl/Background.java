@@ -109,8 +109,16 @@ final class Background {
   }
 
   static void warn(String text, Throwable cause) {
+    log(System.Logger.Level.WARNING, text, cause);
+  }
+
+  static void error(String text, Throwable cause) {
+    log(System.Logger.Level.ERROR, text, cause);
+  }
+
+  private static void log(System.Logger.Level level, String text, Throwable cause) {
     try {
-      System.getLogger("pawl").log(System.Logger.Level.WARNING, text, cause);
+      System.getLogger("pawl").log(level, text, cause);
     } catch (RuntimeException | Error _) {
       // The JDK's logger throws an Error if it has no file descriptor to read time zone data.
     }

@@ -28,6 +28,12 @@ final class Call {
   /** The deadline for all attempts together. */
   Deadline deadline;
 
+  /**
+   * Until this time, the wait for a free connection does not count towards the deadline, as long as
+   * other calls are being served.
+   */
+  Deadline queuesUntil = Deadline.now();
+
   /** The timeout for the next attempt. */
   Duration attemptLimit;
 
@@ -42,6 +48,9 @@ final class Call {
 
   /** Whether this is a write, and one of its attempts may have been applied. */
   boolean isUncertain;
+
+  /** The authentication token of the last attempt, or an empty string. */
+  String token;
 
   /** When the last attempt was sent. */
   Deadline sentAt;

@@ -2,36 +2,26 @@ package pawl;
 
 import java.time.Duration;
 import java.util.ArrayList;
-import java.util.HashSet;
 import java.util.Iterator;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
-import java.util.Queue;
-import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.function.Consumer;
-import java.util.stream.Stream;
 
 /**
  * A connection to one cluster, from {@link Pawl#connect()}. One client serves all threads of a
  * program. Its reads are linearizable. Keys, values and names are text or {@link Bytes}.
  */
 public final class Client extends KeyWriter implements AutoCloseable {
-  /** The number of leases from which {@link #close} uses several threads to revoke them. */
-  private static final int MANY_LEASES = 100;
-
   final Transport transport;
   final Leases leases;
   final Subscription subscription;
   final Watches watches;
   final Session session;
-  final Set<Lock> locks = ConcurrentHashMap.newKeySet();
-  volatile boolean isClosed;
-  final Map<Object, FencedLock.Hold> holdsByThread = new ConcurrentHashMap<>();
-  private final Object closeLock = new Object();
+  final Locks locks;
+  final Map<FencedLock.Owner, FencedLock.Hold> holdsByThread = new ConcurrentHashMap<>();
 
   Client(Transport transport) {
     this.transport = transport;
@@ -39,11 +29,7 @@ public final class Client extends KeyWriter implements AutoCloseable {
     subscription = new Subscription(leases);
     watches = new Watches(transport);
     session = new Session(leases);
-    transport.ended.thenRun(transport.background.guarded(this::loseLocks));
-  }
-
-  private void loseLocks() {
-    locks.forEach(lock -> lock.lose(transport.ended.join().get().getMessage()));
+    locks = new Locks(this);
   }
 
   /** Returns a key with its value, or nothing if it does not exist. */
@@ -129,10 +115,24 @@ public final class Client extends KeyWriter implements AutoCloseable {
 
   /**
    * Adds a listener, which receives false when no member has served the client for the call
-   * timeout, and true when one does again.
+   * timeout, and true when one does again. After a cluster ID mismatch, it stays at false.
    */
   public void onConnection(Consumer<Boolean> listener) {
     transport.reachable.listen(listener);
+  }
+
+  /**
+   * Returns a writer that fences every write with a given token, such as the {@code PAWL_LOCK_KEY}
+   * and {@code PAWL_FENCING_TOKEN} of a job under {@code pawlctl lock}. A write throws {@link
+   * FencedException} unless this key holds its lock with this token. The writer renews nothing.
+   *
+   * @throws IllegalArgumentException if the key is empty, or the token is below 1
+   */
+  public KeyWriter fenced(CharSequence key, long token) {
+    if (key.isEmpty() || token < 1) {
+      throw new IllegalArgumentException("a fence needs a lock key, and a token of at least 1");
+    }
+    return new FencedWriter(this, Bytes.of(key), token);
   }
 
   /** Returns the oldest holder of a lock, or nothing if the lock is free. */
@@ -218,12 +218,12 @@ public final class Client extends KeyWriter implements AutoCloseable {
       CharSequence name, CharSequence value, LockOptions options, LeaderTask<E> task)
       throws E, InterruptedException {
     Objects.requireNonNull(value, "value");
-    checkOpen();
+    transport.checkAcceptsWork();
     boolean wasStopped = true;
     try {
       while (wasStopped) {
         try (Lock lock = new Waiter(this, name, value, options, true).acquire()) {
-          wasStopped = Election.runWhileLeading(lock, task);
+          wasStopped = Election.runWhileLeading(this, lock, task);
         }
       }
     } catch (NotAppliedException e) {
@@ -251,7 +251,7 @@ public final class Client extends KeyWriter implements AutoCloseable {
   }
 
   private void consume(Feed feed, long after) throws InterruptedException {
-    checkOpen();
+    transport.checkAcceptsWork();
     try {
       feed.run(after);
     } catch (NotAppliedException e) {
@@ -260,61 +260,26 @@ public final class Client extends KeyWriter implements AutoCloseable {
   }
 
   /**
-   * Releases all locks, cancels all pending lock requests, and closes all registrations and views.
-   * If no member responds, this method returns after the timeout, and the locks expire. Later calls
-   * throw {@link NotAppliedException}.
+   * Cancels all pending lock requests, closes all registrations and views, and asks the holders of
+   * all locks to stop: {@link Lock#isHeld} becomes false, and leader tasks are interrupted. Later
+   * calls throw {@link NotAppliedException}. If no member responds, the leases expire.
    *
-   * <p>A lock that another live thread has acquired, and a leadership, are no longer held at once,
-   * but pass on only when their task has ended. This method waits up to the timeout for that, and
-   * then leaves them to expire. If a leader task calls it, the client closes in the background.
+   * <p>A lock is renewed until the program releases it, or has no reference to it. This method
+   * waits for that for up to the timeout, unless a leader task of this client calls it, and logs
+   * the remaining locks as an error. They can still be released afterwards.
    */
   @Override
   public void close() {
-    isClosed = true;
-    locks.forEach(Lock::giveUp);
-    if (locks.stream().anyMatch(Lock::isCalledByLeaderTask)
-        && Background.tryStart(Background.daemon("pawl-close", this::close))) {
-      return;
-    }
-    if (!transport.ended.isDone() && locks.stream().anyMatch(Lock::hasRunningTask)) {
-      // The task may be waiting for a change, or for another lock.
-      watches.failAll(closedError());
-      leases.byId.values().forEach(lease -> lease.onChange.run());
-      Deadline end = Deadline.in(transport.timeout);
-      locks.forEach(lock -> lock.awaitTask(end));
-    }
-    // A second caller must wait too, or the program could exit before the locks are released.
-    synchronized (closeLock) {
-      Set<Lease> all = new HashSet<>(leases.byId.values());
-      locks.forEach(lock -> all.add(lock.lease)); // A lost lock may still have its lease.
-      revoke(new ConcurrentLinkedQueue<>(all));
-      transport.end(Client::closedError);
-      // Wake the waiters, because no report does so for a revoked lease.
-      all.forEach(lease -> lease.onChange.run());
-    }
-  }
-
-  /** Revokes leases as long as members respond. Parallel requests share the log's fsyncs. */
-  private static void revoke(Queue<Lease> left) {
-    Runnable work =
-        () -> {
-          for (Lease lease = left.poll(); lease != null; lease = left.poll()) {
-            if (!lease.revoke()) {
-              left.clear();
-            }
-          }
-        };
-    int count = left.size() < MANY_LEASES ? 0 : Transport.MAX_CALLS - 1;
-    var helpers =
-        Stream.generate(() -> Background.daemon("pawl-close", work)).limit(count).toList();
-    helpers.forEach(Background::tryStart);
-    work.run();
-    helpers.forEach(Background::join);
+    transport.isClosed = true;
+    transport.reachable.removeListeners(); // They may refer to a lock.
+    Deadline end = locks.askHoldersToStop();
+    watches.failAll(Transport.closedError());
+    locks.drain(end, !Election.isTaskOf(this));
   }
 
   @Override
   Json write(String method, Json request) {
-    checkOpen();
+    transport.checkAcceptsWork();
     return session.write(method, request, Map.of());
   }
 
@@ -325,28 +290,17 @@ public final class Client extends KeyWriter implements AutoCloseable {
 
   /** Registers a new lock and returns it. If the client has terminated, the lock is released. */
   Lock addLock(Lock lock) {
-    locks.add(lock);
-    if (isClosed || transport.ended.isDone()) {
+    locks.open.add(lock);
+    if (transport.isClosed || transport.ended.isDone()) {
       lock.release();
-      checkOpen();
+      transport.checkAcceptsWork();
     }
     return lock;
   }
 
-  void checkOpen() {
-    if (isClosed) {
-      throw closedError();
-    }
-    transport.checkOpen();
-  }
-
   private void throwUnlessClosed(NotAppliedException error) {
-    if (!isClosed) {
+    if (!transport.isClosed) {
       throw error;
     }
-  }
-
-  private static NotAppliedException closedError() {
-    return new NotAppliedException("the client is closed", null);
   }
 }

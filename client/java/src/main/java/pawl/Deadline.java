@@ -13,6 +13,10 @@ record Deadline(long nanoTime) {
     return now().plus(time);
   }
 
+  static Deadline never() {
+    return in(Duration.ofNanos(MAX_NANOS));
+  }
+
   static Deadline now() {
     return new Deadline(Clock.SYSTEM.nanos());
   }

@@ -14,20 +14,27 @@ import java.util.function.Consumer;
 
 /** Leads and observes elections. The leader is the oldest key {@code NAME/<its lease in hex>}. */
 final class Election {
+  /** The client whose leader task runs in the current thread. */
+  private static final ScopedValue<Client> LEADER = ScopedValue.newInstance();
+
   private Election() {}
+
+  /** Returns whether the caller is a leader task of this client, and cannot wait for its end. */
+  static boolean isTaskOf(Client client) {
+    return LEADER.isBound() && LEADER.get() == client;
+  }
 
   /**
    * Runs a task to completion, and returns whether the leadership ended before the task did. The
    * task runs in a separate thread, so that the interrupt that signals a loss is never mistaken for
    * an interrupt of the caller.
    */
-  static <E extends Exception> boolean runWhileLeading(Lock lock, LeaderTask<E> task)
+  static <E extends Exception> boolean runWhileLeading(Client client, Lock lock, LeaderTask<E> task)
       throws E, InterruptedException {
     AtomicBoolean wasStopped = new AtomicBoolean();
     FutureTask<Void> run =
         new FutureTask<>(
             () -> {
-              lock.worker = Thread.currentThread();
               try {
                 task.run(lock);
                 return null;
@@ -35,7 +42,8 @@ final class Election {
                 wasStopped.set(!lock.isHeld());
               }
             });
-    Thread thread = Background.daemon("pawl-leader", run);
+    Thread thread =
+        Background.daemon("pawl-leader", () -> ScopedValue.where(LEADER, client).run(run));
     if (!Background.tryStart(thread)) {
       Background.warn("cannot start a thread for the leader task; resigning leadership", null);
       Thread.sleep(Transport.RETRY_DELAY.toMillis());

@@ -31,7 +31,7 @@ public final class FencedLock implements java.util.concurrent.locks.Lock {
     }
   }
 
-  private record Owner(Thread thread, Bytes name) {}
+  record Owner(Thread thread, Bytes name) {}
 
   private final Client client;
   private final Bytes name;
@@ -70,7 +70,8 @@ public final class FencedLock implements java.util.concurrent.locks.Lock {
   }
 
   /**
-   * Decrements the hold count, and releases the lock when the count reaches zero.
+   * Decrements the hold count, and releases the lock when the count reaches zero. This also works
+   * after the client was closed.
    *
    * @throws IllegalMonitorStateException if this thread has not locked it
    * @throws LockLostException if the lock was lost meanwhile; the call still counts
@@ -79,7 +80,9 @@ public final class FencedLock implements java.util.concurrent.locks.Lock {
   public void unlock() {
     Hold hold = ownHold();
     try {
-      checkHeld(hold);
+      if (!hold.lock.isKept()) {
+        checkHeld(hold);
+      }
     } finally {
       hold.count--;
       if (hold.count == 0) {

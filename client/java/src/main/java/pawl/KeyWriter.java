@@ -6,14 +6,15 @@ import java.util.Optional;
 import java.util.function.Function;
 
 /**
- * The write methods shared by {@link Client} and {@link Lock}. A lock fences them with its token.
+ * The write methods of a {@link Client}, a {@link Lock} and {@link Client#fenced}. The last two
+ * fence them with their token.
  *
  * <p>A write is never applied twice, even if the library has to retry it on another member. It
  * throws {@link NotAppliedException} or a subtype if nothing was changed, and {@link
  * MaybeAppliedException} if the outcome is still unknown at the timeout. Keys and values are text
  * or {@link Bytes}.
  */
-public abstract sealed class KeyWriter permits Client, Lock {
+public abstract sealed class KeyWriter permits Client, Lock, FencedWriter {
   KeyWriter() {}
 
   /** Sends a write. The method is the last part of its path. */
@@ -40,8 +41,11 @@ public abstract sealed class KeyWriter permits Client, Lock {
     }
     Json request = Json.key(key).with("value", Bytes.of(value));
     // Nothing renews the lease, so it expires even if the put fails.
-    Json grant =
-        clientForWrite().transport.call("lease/grant", new Json().with("TTL", Leases.seconds(ttl)));
+    Transport transport = clientForWrite().transport;
+    transport.checkAcceptsWork();
+    Call call = transport.newCall("lease/grant", new Json().with("TTL", Leases.seconds(ttl)));
+    call.headers.put("grpc-metadata-pawl-single-use", "1"); // It is revoked once the key leaves it.
+    Json grant = transport.call(call);
     if (grant.number("ID") == 0) {
       throw grant.malformed("ID", null);
     }

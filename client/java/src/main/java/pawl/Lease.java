@@ -1,7 +1,11 @@
 package pawl;
 
 import java.time.Duration;
+import java.util.Collection;
+import java.util.Queue;
+import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.locks.ReentrantLock;
+import java.util.stream.Stream;
 
 /** A lease that {@link Leases} renews, together with its local expiry time. */
 final class Lease {
@@ -20,6 +24,9 @@ final class Lease {
     STOPPED,
     GONE
   }
+
+  /** The number of leases from which {@link #revokeAll} uses several threads. */
+  private static final int MANY_LEASES = 100;
 
   final long id;
   final Duration ttl;
@@ -47,6 +54,10 @@ final class Lease {
     this.id = id;
     this.ttl = ttl;
     renewed(sentAt);
+  }
+
+  void changed() {
+    onChange.run();
   }
 
   /** Returns whether a member has responded that the lease does not exist. */
@@ -89,7 +100,7 @@ final class Lease {
       return;
     }
     Deadline end = sentAt.plus(ttl);
-    Timer.Alarm next = leases.transport.background.at(end, () -> onChange.run());
+    Timer.Alarm next = leases.transport.background.at(end, this::changed);
     if (expiry != null) {
       hasLapsed |= validUntil.hasPassed();
       expiry.cancel();
@@ -119,14 +130,39 @@ final class Lease {
     try {
       if (needsRevoke) {
         needsRevoke = false;
-        leases.transport.call("lease/revoke", new Json().with("ID", id));
+        Call call = leases.transport.newCall("lease/revoke", new Json().with("ID", id));
+        call.queuesUntil = Deadline.never();
+        leases.transport.call(call);
       }
       return true;
     } catch (PawlException e) {
+      if (!e.is("LEASE_NOT_FOUND")) {
+        leases.transport.warn("failed to revoke a lease; its lock or key will expire", e);
+      }
       return !(e instanceof UnavailableException);
     } finally {
       stop();
       revokeLock.unlock();
     }
+  }
+
+  /** Revokes leases as long as members respond. Parallel requests share the log's fsyncs. */
+  static void revokeAll(Collection<Lease> all) {
+    Queue<Lease> left = new ConcurrentLinkedQueue<>(all);
+    Runnable work =
+        () -> {
+          for (Lease lease = left.poll(); lease != null; lease = left.poll()) {
+            if (!lease.revoke()) {
+              left.clear();
+            }
+          }
+        };
+    int count = left.size() < MANY_LEASES ? 0 : Transport.MAX_CALLS - 1;
+    var helpers =
+        Stream.generate(() -> Background.daemon("pawl-close", work)).limit(count).toList();
+    helpers.forEach(Background::tryStart);
+    work.run();
+    helpers.forEach(Background::join);
+    all.forEach(Lease::stop);
   }
 }

@@ -59,19 +59,30 @@ final class Leases {
     return block;
   }
 
-  /** Returns a time in whole seconds, rounded up. */
+  /** Returns a time in whole seconds, rounded up. A huge time stays above the cluster's limit. */
   static long seconds(Duration time) {
-    return time.plusNanos(999_999_999).toSeconds();
+    return capped(time).plusNanos(999_999_999).toSeconds();
+  }
+
+  private static Duration capped(Duration time) {
+    return Duration.ofNanos(TimeUnit.NANOSECONDS.convert(time));
+  }
+
+  /** Grants a lease that no lock request waits for. */
+  Lease grant(Duration ttl) {
+    return Background.uninterruptibly(() -> grant(ttl, Duration.ZERO, Deadline.now()));
   }
 
   /** Grants a lease in this client's block. The lock-delay does not count towards its validity. */
-  Lease grant(Duration ttl, Duration delay) throws InterruptedException {
-    long seconds = seconds(ttl.plus(delay));
+  Lease grant(Duration ttl, Duration delay, Deadline queuesUntil) throws InterruptedException {
+    transport.checkAcceptsWork();
+    long seconds = seconds(capped(ttl).plus(capped(delay)));
     Deadline deadline = Deadline.in(transport.timeout);
     while (true) {
       long id = (block() << COUNTER_BITS) | (counter.incrementAndGet() & COUNTER_MASK);
       Call call = transport.newCall("lease/grant", new Json().with("ID", id).with("TTL", seconds));
       call.headers.put("pawl-exact-ttl", "true");
+      call.queuesUntil = queuesUntil;
       try {
         if (!byId.containsKey(id)) {
           transport.callInterruptibly(call.until(deadline));
@@ -117,7 +128,7 @@ final class Leases {
   }
 
   private void stopAll() {
-    byId.values().forEach(lease -> lease.onChange.run());
+    byId.values().forEach(Lease::changed);
     byId.values().forEach(Lease::stop);
   }
 

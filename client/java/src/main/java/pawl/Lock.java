@@ -1,9 +1,8 @@
 package pawl;
 
-import java.time.Duration;
+import java.lang.ref.Reference;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
-import java.util.stream.Stream;
 
 /**
  * One grant of a lock, or one leadership. It is renewed in the background until it is released or
@@ -15,25 +14,16 @@ import java.util.stream.Stream;
  */
 public final class Lock extends KeyWriter implements AutoCloseable {
   private static final String BREAK_PREFIX = "pawl-lock: ";
-  private static final String RELEASED = "it was released";
-  private static final String DELETED = "the lock key was deleted";
-  private static final Duration TASK_POLL_INTERVAL = Duration.ofMillis(10);
+  private static final String RELEASED = "it was released, or its client was closed";
 
   /** Completes with the reason when the lock ends. It never runs a callback of the program. */
   final CompletableFuture<String> ended = new CompletableFuture<>();
 
   final Lease lease;
   final LockOptions options;
-
-  /** The thread that works under the lock: the one that acquired it, or that of the leader task. */
-  volatile Thread worker = Thread.currentThread();
-
-  /** Completes with the details of a loss, or with null after a release. */
-  private final CompletableFuture<String> notification = new CompletableFuture<>();
-
+  final Bytes name;
+  final boolean isLeader;
   private final Client client;
-  private final Bytes name;
-  private final boolean isLeader;
   private final Bytes key;
   private final long token;
   private final long holderToken;
@@ -47,8 +37,8 @@ public final class Lock extends KeyWriter implements AutoCloseable {
     this.isLeader = isLeader;
     key = queued.bytes("key");
     token = queued.number("token");
-    holderToken = lease.keyState.grant.number("holder_token");
-    fence = Map.of("pawl-fence-key-bin", key.base64(), "pawl-fence-token", Long.toString(token));
+    holderToken = lease.keyState.holderToken;
+    fence = FencedWriter.headers(key, token);
     lease.onChange = this::review;
     review();
   }
@@ -60,7 +50,7 @@ public final class Lock extends KeyWriter implements AutoCloseable {
   private void review() {
     Deadline confirmedUntil = client.subscription.confirmedUntil(lease);
     if (isHeld() && confirmedUntil.isBefore(lease.validUntil)) {
-      client.transport.background.at(confirmedUntil, this::isHeld);
+      client.transport.background.at(confirmedUntil, lease::changed);
     }
   }
 
@@ -82,27 +72,21 @@ public final class Lock extends KeyWriter implements AutoCloseable {
     return key;
   }
 
-  /** Returns whether the lock is still held. It reads the clock, and sends no request. */
+  /**
+   * Returns whether the lock is still held, and its client is open. It reads the clock, and sends
+   * no request.
+   */
   public boolean isHeld() {
-    Subscription.KeyStatus status = lease.keyState.status;
-    if (status == Subscription.KeyStatus.DELETED) {
-      lose(lease.keyState.deletion.isEmpty() ? DELETED : lease.keyState.deletion);
-    } else if (status == Subscription.KeyStatus.MISSING) {
-      loseAndAskWhy(DELETED);
-    } else if (lease.isGone()) {
-      lose("the lease expired or was revoked");
-    } else if (!lease.isValid()) {
-      lose("the lease could not be renewed within its TTL");
-    } else if (client.subscription.confirmedUntil(lease).hasPassed()) {
-      lose("timed out confirming that the lock key still exists");
+    if (client.subscription.lossOf(lease) instanceof String reason) {
+      lose(reason);
     }
     return !ended.isDone();
   }
 
   /**
    * Returns a new future that completes with the reason when the lock is lost, or is cancelled if
-   * the lock is released first. Its callbacks may block. The lock retains every such future until
-   * it is lost or released, so reuse one future in a loop.
+   * the lock is released or its client is closed first. Its callbacks may block. The lock retains
+   * every such future until it is lost or released, so reuse one future in a loop.
    */
   public CompletableFuture<LockLostException> lost() {
     CompletableFuture<LockLostException> own = new CompletableFuture<>();
@@ -111,16 +95,15 @@ public final class Lock extends KeyWriter implements AutoCloseable {
     // A loss is reported only once, so each step that leads to the listener must survive an
     // OutOfMemoryError.
     Runnable handOver = background.guarded(() -> background.losses.execute(notifyListener));
-    notification.thenRun(notification.isDone() ? notifyListener : handOver);
+    ended.thenRun(ended.isDone() ? notifyListener : handOver);
     return own;
   }
 
   private void notifyListener(CompletableFuture<LockLostException> listener) {
-    String why = notification.join();
-    if (why == null) {
+    if (ended.join().equals(RELEASED)) {
       listener.cancel(false);
     } else {
-      listener.complete(new LockLostException(describe(why)));
+      listener.complete(new LockLostException(describeEnd()));
     }
   }
 
@@ -136,13 +119,15 @@ public final class Lock extends KeyWriter implements AutoCloseable {
   }
 
   /**
-   * Releases the lock. This is harmless if the lock is already lost or released, and it never
-   * throws. If no member responds within the client's timeout, the lock expires after its TTL.
+   * Releases the lock, also after its client was closed. This is harmless if the lock is already
+   * lost or released, and it never throws. If no member responds within the client's timeout, the
+   * lock expires after its TTL.
    */
   public void release() {
     giveUp();
     lease.revoke();
-    client.locks.remove(this);
+    client.locks.open.remove(this);
+    Reference.reachabilityFence(this); // A closed client releases a lock without a reference.
   }
 
   /** Does the same as {@link #release()}. */
@@ -154,69 +139,28 @@ public final class Lock extends KeyWriter implements AutoCloseable {
   /** Marks the lock as released locally. Other clients cannot acquire it yet. */
   void giveUp() {
     isHeld(); // An expired lock must be reported as lost, even if no timer has fired yet.
-    if (ended.complete(RELEASED)) {
-      notification.complete(null);
-    }
-    boolean isLost = !lease.isValid() || !ended.join().equals(RELEASED);
-    if (!options.delay().isZero() && isLost) {
+    ended.complete(RELEASED);
+    if (!options.delay().isZero() && !isKept()) {
       lease.needsRevoke = false; // The delay protects the next holder from late requests.
     }
   }
 
-  boolean isCalledByLeaderTask() {
-    return isLeader && worker == Thread.currentThread();
-  }
-
-  /** Waits until the work under the lock has ended. At the deadline, it lets the lease expire. */
-  void awaitTask(Deadline end) {
-    while (hasRunningTask()) {
-      if (end.hasPassed()) {
-        lease.needsRevoke = false;
-        return;
-      }
-      Background.uninterruptibly(Deadline.in(TASK_POLL_INTERVAL)::sleep);
-    }
-  }
-
-  /** A thread that is in {@link System#exit} waits for the shutdown hooks, and works no more. */
-  boolean hasRunningTask() {
-    return client.locks.contains(this)
-        && lease.mayBeQueued()
-        && (isLeader || worker != Thread.currentThread())
-        && worker.isAlive()
-        && Stream.of(worker.getStackTrace())
-            .noneMatch(frame -> frame.getClassName().equals("java.lang.Shutdown"));
+  /** Returns whether the holder was asked to stop, but the lock still excludes other holders. */
+  boolean isKept() {
+    return RELEASED.equals(ended.getNow(null))
+        && !lease.isStopped()
+        && client.subscription.lossOf(lease) == null;
   }
 
   void lose(String reason) {
     if (ended.complete(reason)) {
-      notification.complete(reason);
       lease.stop();
     }
-  }
-
-  /**
-   * Marks the lock as lost immediately, but notifies its listeners only after looking up a more
-   * precise reason in the key's history.
-   */
-  private void loseAndAskWhy(String reason) {
-    Background background = client.transport.background;
-    Deadline end = Deadline.in(client.transport.timeout.dividedBy(3));
-    Runnable ask = background.guarded(() -> notification.complete(askForReason(end)));
-    Runnable handOver = background.guarded(() -> background.losses.execute(ask));
-    if (ended.complete(reason)) {
-      handOver.run();
-      lease.stop();
-    }
-  }
-
-  private String describe(String reason) {
-    return "lock \"" + name + "\" is no longer held: " + reason;
   }
 
   /** Returns why the lock is not held. */
   String describeEnd() {
-    return describe(ended.join());
+    return "lock \"" + name + "\" is no longer held: " + ended.join();
   }
 
   private void checkHeld() {
@@ -233,7 +177,7 @@ public final class Lock extends KeyWriter implements AutoCloseable {
     } catch (FencedException | MaybeAppliedException e) {
       Throwable rejection = e instanceof MaybeAppliedException ? e.getCause() : e;
       if (rejection instanceof FencedException fenced && fenced.is("FENCED")) {
-        loseAndAskWhy("the cluster rejected the fencing token");
+        lose("the cluster rejected the fencing token");
       }
       throw e;
     }
@@ -243,19 +187,6 @@ public final class Lock extends KeyWriter implements AutoCloseable {
   Client clientForWrite() {
     checkHeld();
     return client;
-  }
-
-  /** Reads from the key's history why it was deleted, because no report gave the reason. */
-  private String askForReason(Deadline end) {
-    Call call = client.transport.newCall("pawl/history/changes", Json.key(key).with("limit", 1));
-    try {
-      Json change = client.transport.call(call.until(end)).children("changes").get(0);
-      String value = change.child("kv").bytes("value").toString();
-      boolean isBreak = value.startsWith(BREAK_PREFIX + "broken by ");
-      return isBreak ? value.substring(BREAK_PREFIX.length()) : DELETED;
-    } catch (RuntimeException _) {
-      return DELETED;
-    }
   }
 
   @Override

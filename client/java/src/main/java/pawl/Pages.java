@@ -74,6 +74,7 @@ final class Pages implements Iterator<Pages.Page> {
       Call call =
           transport.newCall("kv/range", rest.with("limit", limit).with("revision", revision));
       try {
+        transport.checkAcceptsWork();
         return transport.call(call);
       } catch (NotAppliedException e) {
         if (call.failedWithCode(Failure.RESOURCE_EXHAUSTED) && limit > 1) {

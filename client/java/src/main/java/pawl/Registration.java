@@ -32,7 +32,7 @@ public final class Registration implements AutoCloseable {
     background = client.transport.background;
     signal = new Signal(background.listeners);
     watch = new KeyWatch();
-    lease = Background.uninterruptibly(() -> client.leases.grant(ttl, Duration.ZERO));
+    lease = client.leases.grant(ttl);
     try {
       watch.position = putIf().revision();
     } catch (PawlException e) {
@@ -45,7 +45,7 @@ public final class Registration implements AutoCloseable {
 
   /** Returns whether the key exists and belongs to this registration. It sends no request. */
   public boolean isRegistered() {
-    boolean isOpen = !client.isClosed && !watch.isClosed;
+    boolean isOpen = !client.transport.isClosed && !watch.isClosed;
     return isOpen && isOwn(stored) && lease.isValidNow();
   }
 
@@ -127,7 +127,7 @@ public final class Registration implements AutoCloseable {
   private void review() {
     synchronized (monitor) {
       boolean isRegistered = isRegistered();
-      if (!isClosed && !client.isClosed) {
+      if (!isClosed && !client.transport.isClosed) {
         signal.set(isRegistered);
         boolean isLost = stored == null || lease.isGone();
         if (isLost && !isRepairing && !watch.isClosed) {
@@ -141,7 +141,7 @@ public final class Registration implements AutoCloseable {
   private void recreate() {
     try {
       if (lease.isGone()) {
-        lease = Background.uninterruptibly(() -> client.leases.grant(lease.ttl, Duration.ZERO));
+        lease = client.leases.grant(lease.ttl);
         lease.onChange = this::review;
       }
       if (watch.isClosed) {
@@ -184,8 +184,12 @@ public final class Registration implements AutoCloseable {
 
     @Override
     void fail(PawlException error) {
-      client.transport.warn(
-          "registration of key \"" + key + "\" failed permanently; the key will expire", error);
+      if (client.transport.isClosed) {
+        return; // The client revokes the lease.
+      } else if (!client.transport.ended.isDone()) {
+        String text = "registration of key \"" + key + "\" failed permanently; the key will expire";
+        Background.warn(text + ": " + error.getMessage(), null);
+      }
       lease.stop();
       review();
     }

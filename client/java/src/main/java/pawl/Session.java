@@ -25,12 +25,17 @@ final class Session {
   private final Semaphore freeSlots = new Semaphore(SLOTS, true);
   private final BitSet busySlots = new BitSet(SLOTS);
   private final ReentrantLock openLock = new ReentrantLock();
-  private OpenSession opened; // may be null; guarded by openLock
+  private volatile OpenSession opened; // may be null; changed only under openLock
   private long writes; // This field and busySlots are guarded by the monitor.
 
   Session(Leases leases) {
     this.leases = leases;
     transport = leases.transport;
+  }
+
+  /** Returns the lease of the open session, or null. */
+  Lease lease() {
+    return opened instanceof OpenSession session ? session.lease() : null;
   }
 
   /** Sends a write. {@code fence} contains a lock's fencing headers, or is empty. */

@@ -62,15 +62,27 @@ final class Subscription {
     LISTED
   }
 
+  /** What a stream has reported about a key. Its JSON would take most of a lock's memory. */
+  private record Report(boolean isEnded, String reason, boolean holds, long holderToken) {
+    static Report from(Json json) {
+      return new Report(
+          json.flag("ended"),
+          json.bytes("reason").toString(),
+          json.flag("holds"),
+          json.number("holder_token"));
+    }
+  }
+
   /**
    * What the client knows about a lease's key in a lock's queue. Other threads read it without a
-   * lock, so {@code grant} and {@code deletion} are written before the status, and never cleared.
+   * lock, so {@code holderToken} and {@code deletion} are written before the status, and never
+   * cleared.
    */
   static final class KeyState {
     volatile KeyStatus status = KeyStatus.UNQUEUED;
 
-    /** The response or report with the grant. It is valid once the key has been GRANTED. */
-    volatile Json grant;
+    /** The token of the oldest holder. It is valid once the key has been GRANTED. */
+    volatile long holderToken;
 
     /** The reason for the key's deletion, if any. It is valid once the key has been DELETED. */
     volatile String deletion;
@@ -78,7 +90,7 @@ final class Subscription {
     /** The error with which the stream was permanently rejected, or null. */
     volatile NotAppliedException rejection;
 
-    private final Map<Long, Json> reports = new HashMap<>(); // by token
+    private final Map<Long, Report> reports = new HashMap<>(); // by token
     private long token; // 0 until Acquire has responded
     private volatile Deadline queuedAt; // when the Acquire response arrived
 
@@ -113,7 +125,7 @@ final class Subscription {
     keyState.queuedAt = Deadline.now();
     keyState.token = response.number("token");
     if (response.flag("acquired")) {
-      keyState.grant = response;
+      keyState.holderToken = response.number("holder_token");
       keyState.moveTo(KeyStatus.GRANTED);
     } else {
       // A try_only request for a lock that is held gets no key.
@@ -129,6 +141,22 @@ final class Subscription {
   /** Returns when the latest confirmation of a lease's lock key expires. */
   Deadline confirmedUntil(Lease lease) {
     return lease.keyState.queuedAt.max(heardAt).plus(lease.ttl.plus(transport.idleTimeout));
+  }
+
+  /** Returns why the lock that was granted with this lease is lost, or null if it is not. */
+  String lossOf(Lease lease) {
+    KeyStatus status = lease.keyState.status;
+    if (status.isGone()) {
+      boolean hasReason = status == KeyStatus.DELETED && !lease.keyState.deletion.isEmpty();
+      return hasReason ? lease.keyState.deletion : "the lock key was deleted";
+    } else if (lease.isGone()) {
+      return "the lease expired or was revoked";
+    } else if (!lease.isValid()) {
+      return "the lease could not be renewed within its TTL";
+    } else if (confirmedUntil(lease).hasPassed()) {
+      return "timed out confirming that the lock key still exists";
+    }
+    return null;
   }
 
   private void subscribe() throws InterruptedException {
@@ -158,7 +186,7 @@ final class Subscription {
       }
       Lease lease = leases.byId.get(report.number("lease"));
       if (lease != null) {
-        lease.keyState.reports.put(report.number("token"), report);
+        lease.keyState.reports.put(report.number("token"), Report.from(report));
         decide(lease);
       }
     }
@@ -168,7 +196,7 @@ final class Subscription {
       leases.byId.values().forEach(this::decide);
       heardAt = Deadline.now();
       // A grant may be waiting for this confirmation.
-      leases.byId.values().forEach(lease -> lease.onChange.run());
+      leases.byId.values().forEach(Lease::changed);
     } else if (streamStatus == StreamStatus.LISTED) {
       heardAt = Deadline.now();
     }
@@ -177,7 +205,7 @@ final class Subscription {
   /** Marks a lock key as granted or deleted, according to the stored report for its token. */
   private void decide(Lease lease) {
     KeyState keyState = lease.keyState;
-    Json report = keyState.reports.get(keyState.token);
+    Report report = keyState.reports.get(keyState.token);
     if (report == null) {
       boolean isMissingFromList =
           streamStatus == StreamStatus.LISTED
@@ -186,11 +214,11 @@ final class Subscription {
       if (isMissingFromList) {
         keyState.moveTo(KeyStatus.MISSING);
       }
-    } else if (report.flag("ended")) {
-      keyState.deletion = report.bytes("reason").toString();
+    } else if (report.isEnded()) {
+      keyState.deletion = report.reason();
       keyState.moveTo(KeyStatus.DELETED);
-    } else if (report.flag("holds")) {
-      keyState.grant = report;
+    } else if (report.holds()) {
+      keyState.holderToken = report.holderToken();
       keyState.moveTo(KeyStatus.GRANTED);
     }
     lease.onChange.run();

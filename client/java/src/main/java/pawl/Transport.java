@@ -15,7 +15,6 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.LockSupport;
-import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
 
@@ -35,7 +34,8 @@ final class Transport {
    */
   static final int MAX_CALLS = 8;
 
-  private static final String LOGIN = "auth/authenticate";
+  /** The minimum time between two warnings of the loops that retry. */
+  private static final Duration WARNING_INTERVAL = Duration.ofSeconds(5);
 
   /** pawl adds this header to its response to a lease grant, and etcd does not. */
   private static final String SESSION_HEADER = "grpc-metadata-pawl-session";
@@ -49,6 +49,9 @@ final class Transport {
   /** Completes when the client terminates, with a supplier of the exception for later calls. */
   final CompletableFuture<Supplier<NotAppliedException>> ended = new CompletableFuture<>();
 
+  /** Whether the program has closed the client. The engine runs on while a lock is held. */
+  volatile boolean isClosed;
+
   /** A stream has failed if nothing arrives for this time. */
   final Duration idleTimeout;
 
@@ -58,23 +61,23 @@ final class Transport {
   final Background background = new Background(this::endAfterFault);
   final Signal reachable;
   private final Endpoints endpoints;
-  private final Json credentials;
+  private final Login login;
   private final Semaphore freeCalls = new Semaphore(MAX_CALLS, true);
   private final AtomicLong clusterId = new AtomicLong(); // 0 until the first response
   private final Set<Call> streams = ConcurrentHashMap.newKeySet();
-  private final ReentrantLock loginLock = new ReentrantLock();
-
-  /** The authentication token: null if a login is needed, and empty while authentication is off. */
-  private final AtomicReference<String> authToken = new AtomicReference<>();
+  private final AtomicReference<Deadline> warnAt = new AtomicReference<>(Deadline.now());
 
   /** Whether a response has shown that the cluster is pawl, and not etcd. */
   private volatile boolean isPawl;
 
-  /** Whether the credentials were accepted once. */
-  private volatile boolean hasLoggedIn;
+  /** When a member last responded to an attempt that had waited for a free connection. */
+  private volatile Deadline queueServedAt = Deadline.now();
 
   /** When the current series of failed attempts began, or null after a response. */
   private Deadline failingSince;
+
+  /** Whether an error has terminated the client. Guarded by the monitor. */
+  private boolean hasFailed;
 
   /** Creates a transport. {@code credentials} is the login request, or null. */
   Transport(List<Endpoint> all, Tls tls, Duration timeout, Json credentials) {
@@ -83,14 +86,16 @@ final class Transport {
     idleTimeout = Duration.ofMillis(Math.max(300, timeout.toMillis()));
     heartbeat = idleTimeout.dividedBy(3);
     this.timeout = timeout;
-    this.credentials = credentials;
+    login = new Login(this, credentials);
   }
 
   Call newCall(String path, Json body) {
     return new Call(path, body.toString(), timeout);
   }
 
+  /** Runs a call of the program, unless the client is closed. */
   Json call(String path, Json body) {
+    checkAcceptsWork();
     return call(newCall(path, body));
   }
 
@@ -116,24 +121,22 @@ final class Transport {
       if (call.deadline.hasPassed() || !call.isRetryable()) {
         throw giveUp(call);
       }
-      String token = tokenFor(call);
       Deadline began = Deadline.now();
-      Json response = attemptWithPermit(call, token);
+      Json response = attemptWithPermit(call);
       if (response != null) {
         recordServed();
         return response;
       }
       boolean isUnnamedError = call.failure.name().isEmpty() && hasReached(call);
-      if (isUnnamedError || call.failure.isTemporary()) {
+      if (call.failure.is("CLUSTER_ID_MISMATCH")) {
+        endAfterMismatch(call.failure::toException);
+      } else if (isUnnamedError || call.failure.isTemporary()) {
         recordUnserved(began);
       } else {
         recordServed(); // A rejection shows that the member is serving requests.
       }
-      if (call.failure.is("CLUSTER_ID_MISMATCH")) {
-        end(call.failure::toException);
-      }
       applyOutcome(call);
-      prepareRetry(call, token, isUnnamedError);
+      prepareRetry(call, isUnnamedError);
       backOff(call, failures);
     }
   }
@@ -156,11 +159,11 @@ final class Transport {
   }
 
   /** Drops the token or the member of a failed attempt. Throws if a retry would be useless. */
-  private void prepareRetry(Call call, String token, boolean isUnnamedError) {
+  private void prepareRetry(Call call, boolean isUnnamedError) {
     Failure failure = call.failure;
     boolean hasUnknownOutcome = call.isWrite() && failure.outcome().equals("unknown");
-    if (credentials != null && failure.needsLogin()) {
-      authToken.compareAndSet(token, null);
+    if (failure.needsLogin() && login.drop(call.token)) {
+      return;
     } else if (failure.isTemporary() || hasUnknownOutcome) {
       endpoints.failOver(call.member);
     } else if (isUnnamedError) {
@@ -218,7 +221,7 @@ final class Transport {
 
   private synchronized void recordServed() {
     failingSince = null;
-    reachable.set(true);
+    reachable.set(!hasFailed);
   }
 
   /** Records a failed attempt. The listeners are notified if the outage lasts for the timeout. */
@@ -237,26 +240,38 @@ final class Transport {
 
   /**
    * Makes an attempt once fewer than {@link #MAX_CALLS} are running, or immediately if it is
-   * urgent.
+   * urgent. A login uses the permit of the call that needs it.
    */
-  private Json attemptWithPermit(Call call, String token) throws InterruptedException {
-    if (call.isUrgent) {
-      return attempt(call, token);
+  private Json attemptWithPermit(Call call) throws InterruptedException {
+    if (call.isUrgent || call.path.equals(Login.PATH)) {
+      return attempt(call);
     }
-    if (!freeCalls.tryAcquire(call.spareNanos(), TimeUnit.NANOSECONDS)) {
+    Deadline queuedAt = Deadline.now();
+    long nanos = Math.max(call.spareNanos(), call.queuesUntil.nanosLeft());
+    if (!freeCalls.tryAcquire(nanos, TimeUnit.NANOSECONDS)) {
       throw new UnavailableException(
           "timed out waiting for a free connection: too many concurrent requests", null);
     }
     try {
-      return attempt(call, token);
+      long excusedNanos = queuedAt.nanosAgo() - queueServedAt.min(call.queuesUntil).nanosAgo();
+      call.deadline = call.deadline.plus(Duration.ofNanos(Math.max(0, excusedNanos)));
+      if (nanos > 0 && call.spareNanos() < 0) {
+        throw giveUp(call); // The members have stopped responding during the wait.
+      }
+      Json response = attempt(call);
+      if (response != null || !call.failure.isTemporary()) {
+        queueServedAt = Deadline.now();
+      }
+      return response;
     } finally {
       freeCalls.release();
     }
   }
 
   /** Returns the response, or null after it has set {@code call.failure}. */
-  private Json attempt(Call call, String token) throws InterruptedException {
+  private Json attempt(Call call) throws InterruptedException {
     checkOpen();
+    call.token = login.tokenFor(call);
     boolean isStream = call.kind == Call.Kind.STREAM;
     boolean isSent = false;
     boolean hasStatusOk = false;
@@ -277,7 +292,7 @@ final class Transport {
       }
       call.sentAt = Deadline.now();
       isSent = true;
-      int status = connection.post("/v3/" + call.path, headers(call, token), call.body);
+      int status = connection.post("/v3/" + call.path, headers(call), call.body);
       hasStatusOk = status == 200;
       call.member.recordServed(call.sentAt);
       ResponseReader reader = connection.response();
@@ -337,12 +352,12 @@ final class Transport {
     }
   }
 
-  private Map<String, String> headers(Call call, String token) {
+  private Map<String, String> headers(Call call) {
     Map<String, String> headers = new HashMap<>(call.headers);
     headers.put("Content-Type", "application/json");
     headers.put("Pawl-Client", "pawl-java");
-    if (!token.isEmpty()) {
-      headers.put("Authorization", token);
+    if (!call.token.isEmpty()) {
+      headers.put("Authorization", call.token);
     }
     if (clusterId.get() != 0) {
       headers.put("pawl-cluster-id", Long.toHexString(clusterId.get()));
@@ -362,7 +377,7 @@ final class Transport {
     if (clusterId.get() != id) {
       call.isUncertain |= call.isWrite();
       String text = "cluster ID mismatch: got %x, expected %x".formatted(id, clusterId.get());
-      end(() -> new ClusterIdMismatchException(text));
+      endAfterMismatch(() -> new ClusterIdMismatchException(text));
       checkOpen();
     }
   }
@@ -428,59 +443,29 @@ final class Transport {
     background.serialExecutor(name).execute(background.guarded(loop));
   }
 
+  /** Logs a failure that is retried or harmless, unless another one has just been logged. */
   void warn(String text, Exception cause) {
-    if (!ended.isDone()) {
+    Deadline due = warnAt.get();
+    if (!ended.isDone()
+        && due.hasPassed()
+        && warnAt.compareAndSet(due, Deadline.in(WARNING_INTERVAL))) {
       Background.warn(text + ": " + cause.getMessage(), null);
     }
   }
 
-  /** Returns the token for a call, or an empty string. Concurrent calls share one login. */
-  private String tokenFor(Call call) throws InterruptedException {
-    boolean needsToken = credentials != null && !call.path.equals(LOGIN);
-    if (!needsToken) {
-      return "";
-    }
-    String token = authToken.get();
-    if (token != null) {
-      return token;
-    }
-    if (call.isUrgent) {
-      // A renewal does not wait for the login of another call, which may hang for much longer.
-      return logIn(call);
-    }
-    if (!loginLock.tryLock(call.deadline.nanosLeft(), TimeUnit.NANOSECONDS)) {
-      throw new UnavailableException("timed out waiting for authentication", null);
-    }
-    try {
-      token = authToken.get(); // The previous holder of the lock may have logged in.
-      return token != null ? token : logIn(call);
-    } finally {
-      loginLock.unlock();
-    }
+  static NotAppliedException closedError() {
+    return new NotAppliedException("the client is closed", null);
   }
 
-  /** Logs in within the limits of a call. Stores the token, and returns it. */
-  private String logIn(Call call) throws InterruptedException {
-    Call login = newCall(LOGIN, credentials).until(call.deadline);
-    login.isUrgent = call.isUrgent;
-    login.attemptLimit = call.attemptLimit;
-    login.maxBackoff = call.maxBackoff;
-    try {
-      String token = retry(login).text("token");
-      authToken.set(token);
-      hasLoggedIn = true;
-      return token;
-    } catch (NotAppliedException e) {
-      if (e.is("AUTH_NOT_ENABLED")) {
-        authToken.set("");
-        return "";
-      }
-      // A password that was accepted before may be accepted again.
-      boolean wasRight = hasLoggedIn && e instanceof DeniedException;
-      throw wasRight ? markTransient(e) : e;
+  /** Throws if the client is closed, or has terminated. */
+  void checkAcceptsWork() {
+    if (isClosed) {
+      throw closedError();
     }
+    checkOpen();
   }
 
+  /** Throws if the engine has ended. */
   void checkOpen() {
     if (ended.isDone()) {
       throw ended.join().get();
@@ -489,8 +474,27 @@ final class Transport {
 
   private void endAfterFault(Throwable fault) {
     String text = "the client shut down because a background task failed: " + fault;
-    end(() -> new NotAppliedException(text, fault));
-    Background.warn(text, fault);
+    fail(() -> new NotAppliedException(text, fault), text, fault);
+  }
+
+  private void endAfterMismatch(Supplier<NotAppliedException> error) {
+    String text =
+        "the client shut down because its cluster was restored or replaced; restart this program: ";
+    fail(error, text + error.get().getMessage(), null);
+  }
+
+  /** Terminates the client. Only its first error is logged. */
+  private void fail(Supplier<NotAppliedException> error, String text, Throwable cause) {
+    boolean isFirst;
+    synchronized (this) {
+      reachable.set(false);
+      isFirst = !hasFailed;
+      hasFailed = true;
+    }
+    if (isFirst) {
+      Background.error(text, cause); // The program may exit as soon as a call fails.
+    }
+    end(error);
   }
 
   /** Makes all watches and all later attempts fail. */

@@ -48,7 +48,7 @@ final class Waiter {
       throw new InterruptedException();
     }
     while (true) {
-      Lease lease = persist(() -> client.leases.grant(options.ttl(), options.delay()));
+      Lease lease = persist(() -> client.leases.grant(options.ttl(), options.delay(), deadline));
       Lock lock = null;
       try {
         lock = waitWith(lease);
@@ -75,7 +75,7 @@ final class Waiter {
     request.with("lease", lease.id);
     Json queued = enqueue(lease);
     while (queued != null && lease.mayBeQueued()) {
-      client.checkOpen();
+      transport.checkAcceptsWork();
       boolean isGranted = lease.keyState.status == Subscription.KeyStatus.GRANTED;
       boolean isConfirmed =
           client.subscription.confirmedUntil(lease).nanosLeft() > lease.ttl.toNanos() / 3;
@@ -104,9 +104,7 @@ final class Waiter {
   /** Returns the response of Acquire, or null if the lease or its key is lost. */
   private Json enqueue(Lease lease) throws InterruptedException {
     try {
-      Json queued =
-          persist(
-              () -> transport.callInterruptibly(transport.newCall("pawl/lock/acquire", request)));
+      Json queued = persist(this::sendRequest);
       if (client.subscription.changesToken(lease, queued)) {
         lease.needsRevoke = false; // A copy of this process may own the lease and its new key.
         return null;
@@ -121,20 +119,23 @@ final class Waiter {
     }
   }
 
+  private Json sendRequest() throws InterruptedException {
+    Call call = transport.newCall("pawl/lock/acquire", request);
+    call.queuesUntil = deadline;
+    return transport.callInterruptibly(call);
+  }
+
   /** Retries a call after each transient error, until the deadline. */
   private <T> T persist(Background.Wait<T> call) throws InterruptedException {
-    Deadline warnAt = Deadline.now();
     while (true) {
-      client.checkOpen();
+      transport.checkAcceptsWork();
       try {
         return await(call);
       } catch (PawlException e) {
         if (!e.isTransient() || deadline.hasPassed()) {
           throw e;
-        } else if (warnAt.hasPassed()) {
-          transport.warn("still waiting for lock \"" + name + "\"", e);
-          warnAt = Deadline.in(transport.timeout);
         }
+        transport.warn("still waiting for lock \"" + name + "\"", e);
       }
       await(Deadline.in(Transport.RETRY_DELAY).min(deadline)::sleep);
     }

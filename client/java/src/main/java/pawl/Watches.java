@@ -63,6 +63,8 @@ final class Watches {
   synchronized void add(Watch watch) {
     if (transport.ended.isDone()) {
       fail(watch, transport.ended.join().get());
+    } else if (transport.isClosed) {
+      fail(watch, Transport.closedError());
     } else if (!watch.isClosed) {
       byId.remove(watch.id);
       lastId++;

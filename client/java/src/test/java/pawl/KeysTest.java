@@ -8,6 +8,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
@@ -92,6 +93,20 @@ class KeysTest {
     assertThrows(
         IllegalArgumentException.class, () -> client.put("ttl/a", "", Duration.ofDays(-1)));
     assertEquals(1, client.getPrefix("ttl/").size());
+  }
+
+  @Test
+  void onlyTheLeaseOfAPutIsForASingleUse() throws Exception {
+    try (FakeMember member = new FakeMember()) {
+      member.on("lease/grant", request -> request.respond("'ID':7"));
+      Client client = member.connect(Duration.ofHours(1));
+      client.put("k", "v", Duration.ofHours(1));
+      client.lock("l").put("k", "v", Duration.ofHours(1));
+      var marks =
+          member.requests("lease/grant").stream()
+              .map(request -> request.headers.getFirst("Grpc-Metadata-Pawl-Single-Use"));
+      assertEquals(Arrays.asList("1", null, "1"), marks.toList());
+    }
   }
 
   @Test

@@ -11,6 +11,7 @@ import static pawl.Programs.pawlctl;
 
 import java.io.IOException;
 import java.time.Duration;
+import java.time.temporal.ChronoUnit;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.BlockingQueue;
@@ -20,10 +21,11 @@ import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
-import java.util.logging.Logger;
+import java.util.function.Consumer;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
+import org.junit.jupiter.api.function.Executable;
 import pawl.junit.PawlExtension;
 import pawl.testing.TestServer;
 
@@ -67,15 +69,75 @@ class LockTest {
   }
 
   @Test
-  void reportsTheReasonOfABreakThatAWriteFindsFirst(Client client) throws Exception {
-    client.put("k", "This opens the session, so that the fenced write is quicker than the watch.");
+  void givenTokenFencesWritesAndRenewsNothing(Client client, TestServer server) throws Exception {
+    pawlctl(server, "guard", "add", "reports/", "l");
     Lock lock = client.lock("l");
-    client.transport.call(
-        "pawl/lock/break",
-        Json.key(lock.key()).with("token", lock.token()).with("reason", "early"));
-    assertThrows(FencedException.class, () -> lock.put("k", "v"));
-    assertFalse(lock.isHeld());
-    assertTrue(lock.lost().get().getMessage().contains("early"));
+    try (Client job = server.builder().connect()) {
+      KeyWriter writer = job.fenced(lock.key().toString(), lock.token());
+      assertThrows(FencedException.class, () -> job.put("reports/k", "v"));
+      writer.put("reports/k", "v", Duration.ofHours(1));
+      assertEquals("vw", writer.update("reports/k", old -> old.orElseThrow() + "w"));
+      assertThrows(FencedException.class, () -> job.fenced(lock.key(), 1).put("k", "v"));
+      assertEquals(List.of(job.session.lease()), List.copyOf(job.leases.byId.values()));
+      lock.release();
+      assertThrows(FencedException.class, () -> writer.put("k", "late"));
+      assertThrows(FencedException.class, () -> writer.delete("reports/k"));
+      assertThrows(IllegalArgumentException.class, () -> job.fenced("", 1));
+      assertThrows(IllegalArgumentException.class, () -> job.fenced("l/1", 0));
+    }
+  }
+
+  @Test
+  void largestTtlIsGrantedAndALargerOneIsRejected(Client client) throws Exception {
+    Duration largest = Duration.ofSeconds(9_000_000_000L);
+    LockOptions options = LockOptions.defaults();
+    try (Lock lock = client.lock("l", options.withTtl(largest));
+        Registration registration = client.register("r", "v", largest)) {
+      lock.put("k", "v", largest);
+      Json lease = new Json().with("ID", client.get("k").orElseThrow().lease());
+      assertEquals(
+          largest.toSeconds(),
+          client.transport.call("lease/timetolive", lease).number("grantedTTL"));
+      assertTrue(lock.isHeld() && registration.isRegistered());
+    }
+    for (Duration ttl : List.of(largest.plusNanos(1), ChronoUnit.FOREVER.getDuration())) {
+      for (Executable call :
+          List.<Executable>of(
+              () -> client.put("k", "v", ttl),
+              () -> client.register("r", "v", ttl),
+              () -> client.lock("l", options.withTtl(ttl).withDelay(ttl)))) {
+        assertTrue(assertThrows(NotAppliedException.class, call).is("LEASE_TTL_TOO_LARGE"));
+      }
+    }
+  }
+
+  @Test
+  void blockedConsumersAndListenersDelayNoRenewal(Client client) throws Exception {
+    var isBlocked = new CountDownLatch(3);
+    var goOn = new CompletableFuture<Void>();
+    Consumer<Object> block =
+        _ -> {
+          isBlocked.countDown();
+          goOn.join();
+        };
+    try (Lock lock = client.lock("l", LockOptions.defaults().withTtl(Duration.ofSeconds(3)))) {
+      client.register("k", "v").onChange(block::accept);
+      Lock other = client.lock("other");
+      other.lost().thenAccept(block);
+      inThread(
+          () -> {
+            client.changes("", 0, block::accept);
+            return null;
+          });
+      client.delete("k");
+      client.delete(other.key());
+      isBlocked.await();
+      Deadline before = lock.lease.validUntil;
+      await(() -> before.isBefore(lock.lease.validUntil));
+      assertTrue(lock.isHeld());
+    } finally {
+      goOn.complete(null);
+    }
   }
 
   @Test
@@ -95,15 +157,15 @@ class LockTest {
 
   @Test
   void warnsWhileNoMemberResponds() throws Exception {
-    var warnings = new StringBuffer();
-    Logger logger = Logger.getLogger("pawl");
-    logger.setFilter(entry -> warnings.append(entry.getMessage()).isEmpty());
-    try (Client client =
-        Pawl.builder().endpoints("127.0.0.1:1").timeout(Duration.ofMillis(100)).connect()) {
+    try (Log log = new Log();
+        Client client =
+            Pawl.builder().endpoints("127.0.0.1:1").timeout(Duration.ofMillis(100)).connect()) {
       inThread(() -> client.lock("l"));
-      await(() -> warnings.indexOf("still waiting for lock \"l\": the request timed out") >= 0);
-    } finally {
-      logger.setFilter(null);
+      await(() -> !log.warnings().isEmpty());
+      assertTrue(
+          log.warnings()
+              .getFirst()
+              .startsWith("still waiting for lock \"l\": the request timed out"));
     }
   }
 
@@ -210,6 +272,7 @@ class LockTest {
     assertThrows(LockLostException.class, lock::lock);
     assertThrows(LockLostException.class, lock::unlock);
     assertTrue(lock.tryLock());
+    lock.unlock();
   }
 
   @Test

@@ -216,6 +216,16 @@ class RetryTest {
   }
 
   @Test
+  void fencedWriteOnAFullClusterUsesTheServiceThatRequiresItsHeaders() throws Exception {
+    try (Fake fake = new Fake(OK);
+        Client client = fake.builder().connect()) {
+      fake.open = error(8, "NO_SPACE", "not-applied");
+      client.fenced("l/1", 5).delete("k");
+      assertEquals(List.of("/v3/pawl/kv/deleterange"), fake.writes);
+    }
+  }
+
+  @Test
   void doesNotWriteToEtcd() throws Exception {
     try (Fake fake = new Fake(OK);
         Client client = fake.builder().connect()) {
