@@ -53,6 +53,12 @@ class CloseTest {
         .toList();
   }
 
+  private static long countCollections() {
+    return ManagementFactory.getGarbageCollectorMXBeans().stream()
+        .mapToLong(collector -> collector.getCollectionCount())
+        .sum();
+  }
+
   /** Begins to close a client, and returns when it has asked the holder of a lock to stop. */
   private static Thread beginClose(Client closed, Lock lock) throws InterruptedException {
     Thread closer = Background.daemon("test", closed::close);
@@ -155,7 +161,10 @@ class CloseTest {
     Client closed = server.builder().timeout(BRIEF).connect();
     Lock lock = closed.lock("slow", LONG.withTtl(Duration.ofSeconds(3)).withDelay(HOUR));
     try (Log log = new Log()) {
+      long collections = countCollections();
       closed.close();
+      assertTrue(countCollections() - collections < 20);
+      assertTrue(closed.locks.askHoldersToStop().hasPassed()); // A second close() does not wait.
       assertEquals(1, log.errors().size());
       Deadline before = lock.lease.validUntil;
       closed.close();

@@ -318,4 +318,32 @@ class LockTest {
     assertThrows(IOException.class, () -> client.lead("e", "me", failing));
     assertEquals(Optional.empty(), client.leader("e"));
   }
+
+  @Test
+  void observerSeesOnlyChangesOfTheLeader(Client client) throws Exception {
+    BlockingQueue<String> seen = new LinkedBlockingQueue<>();
+    inThread(
+        () -> {
+          client.observe("e", now -> seen.add(now.map(Leader::text).orElse("-")));
+          return null;
+        });
+    assertEquals("-", seen.take());
+    client.put("e/0", "no lease");
+    Lock nested = client.lock("e/nested");
+    assertThrows(IllegalStateException.class, () -> nested.proclaim("v"));
+    client.lead(
+        "e",
+        "first",
+        lock -> {
+          assertThrows(IllegalArgumentException.class, () -> lock.proclaim("pawl-lock: shared"));
+          var waiter = inThread(() -> client.lock("e"));
+          await(() -> client.queue("e").size() == 2);
+          waiter.thread().interrupt();
+          waiter.thread().join();
+          lock.proclaim("second");
+        });
+    for (String expected : List.of("first", "second", "-")) {
+      assertEquals(expected, seen.take());
+    }
+  }
 }

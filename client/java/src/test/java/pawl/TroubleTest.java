@@ -183,4 +183,53 @@ class TroubleTest {
     assertEquals(1, log.warnings().size());
     assertTrue(log.warnings().getFirst().startsWith("failed to revoke a lease"));
   }
+
+  @Test
+  void closeTriesOnlyOneLeaseIfNoMemberResponds() {
+    Client client = member.connect(Duration.ofMillis(500));
+    IntStream.range(0, 3).forEach(n -> client.leases.add(n, HOUR, Deadline.now()));
+    member.on("lease/revoke", request -> request.fail(14, "NO_LEADER"));
+    client.close();
+    assertTrue(member.requests("lease/revoke").stream().map(r -> r.body).distinct().count() <= 1);
+  }
+
+  @Test
+  void releaseOfAnExpiredLeaseIsQuietAndSentOnce() throws Exception {
+    member.on("lease/revoke", request -> request.fail(5, "LEASE_NOT_FOUND"));
+    Lock lock = member.connect(HOUR).lock("l", LONG);
+    lock.release();
+    lock.release();
+    assertEquals(1, member.requests("lease/revoke").size());
+    assertEquals(List.of(), log.warnings());
+  }
+
+  @Test
+  void otherFailureOfALoginCausesNoBackoff() {
+    Client client = member.connect(HOUR);
+    client.get("k");
+    member.on("kv/range", request -> request.fail(16, "INVALID_AUTH_TOKEN"));
+    member.on(LOGIN, request -> request.fail(9, "NEW_REJECTION"));
+    assertFalse(assertThrows(NotAppliedException.class, () -> client.get("k")).isTransient());
+    member.on(LOGIN, request -> request.fail(9, "AUTH_NOT_ENABLED"));
+    client.put("k", "v");
+  }
+
+  @Test
+  void fullPoolDelaysACallButNeitherALoginNorARenewal() throws Exception {
+    Client client = member.connect(HOUR);
+    var reads = member.hold("kv/range");
+    List<FakeMember.Request> running = new ArrayList<>();
+    while (running.size() < Transport.MAX_CALLS) {
+      inThread(() -> client.get("k"));
+      running.add(reads.take());
+    }
+    Call hasty = new Call("other", "{}", Duration.ofMillis(100));
+    Exception e = assertThrows(UnavailableException.class, () -> client.transport.call(hasty));
+    assertTrue(e.getMessage().contains("waiting for a free connection"));
+    running.getFirst().fail(16, "INVALID_AUTH_TOKEN");
+    reads.take();
+    var renewals = member.hold("pawl/lease/renew");
+    client.leases.add(7, Duration.ofMillis(1), Deadline.now());
+    renewals.take();
+  }
 }
