@@ -16,6 +16,7 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.atomic.AtomicReference;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
@@ -101,6 +102,19 @@ class CloseTest {
   private static void listenWithTheLock(Client client, Lock lock) {
     lock.lost().thenRun(lock::release);
     client.onConnection(_ -> lock.isHeld());
+  }
+
+  @Test
+  void idleTimerHasNoReferenceToItsLastTask(Client client) throws Exception {
+    var task = new AtomicReference<>(new CountDownLatch(1));
+    var weak = new WeakReference<>(task.get());
+    client.transport.background.at(Deadline.now(), task.get()::countDown);
+    task.getAndSet(null).await();
+    await(
+        () -> {
+          System.gc();
+          return weak.refersTo(null);
+        });
   }
 
   @Test
