@@ -44,7 +44,8 @@ public abstract sealed class KeyWriter permits Client, Lock, FencedWriter {
     Transport transport = clientForWrite().transport;
     transport.checkAcceptsWork();
     Call call = transport.newCall("lease/grant", new Json().with("TTL", Leases.seconds(ttl)));
-    call.headers.put("grpc-metadata-pawl-single-use", "1"); // It is revoked once the key leaves it.
+    // A member revokes such a lease once the key has left it.
+    call.headers.put("grpc-metadata-pawl-single-use", "true");
     Json grant = transport.call(call);
     if (grant.number("ID") == 0) {
       throw grant.malformed("ID", null);
