@@ -40,7 +40,7 @@ require "the artefacts are built" capture packaging/make-artefacts portable char
 touch build/artefacts/{"pawl-$version.tar.gz","pawl-server_${version}_amd64.deb",pawl.jar}
 python3 -m venv "$dir/venv"
 PATH=$dir/venv/bin:$PATH
-require "the tools for the package index" capture pip install aiohttp msgspec pypiserver twine
+require "the tools for the package index" capture pip install httptools msgspec pypiserver twine
 
 # ---- the servers ----------------------------------------------------------------
 unset "${!PIP_@}" "${!XDG_@}"

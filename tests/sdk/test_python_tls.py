@@ -57,7 +57,6 @@ if __name__ == "__main__":
     main()
 """
 PATCHES = {
-    # From version 3.15 on, aiohttp makes this call itself if aiofastnet is installed.
     "aiofastnet": "import aiofastnet, asyncio; "
     "asyncio.BaseEventLoop.create_connection = aiofastnet.create_connection",
     "gevent": "import gevent.monkey; gevent.monkey.patch_all()",
@@ -194,20 +193,21 @@ def test_patched_process_without_a_ca_file_uses_the_cas_of_the_system(run, clust
     assert run(variables=variables, **{place: PATCHES[patch]}) == ["v", "v"]
 
 
-CHANGES_OF_AIOHTTP = {
-    "context": "import aiohttp; new = aiohttp.TCPConnector; "
-    "aiohttp.TCPConnector = lambda **options: new(**options | dict(ssl=False))",
+CHANGES_OF_THE_LOOP = {
+    "context": "import asyncio, ssl; loop = asyncio.BaseEventLoop; new = loop.create_connection; "
+    "loop.create_connection = lambda *a, **options: "
+    "new(*a, **options | dict(ssl=ssl._create_unverified_context()))",
     "host_name": "import asyncio; loop = asyncio.BaseEventLoop; new = loop.create_connection; "
     "loop.create_connection = lambda *a, **options: new(*a, **options | dict(server_hostname=''))",
 }
 
 
-@pytest.mark.parametrize("ignored", CHANGES_OF_AIOHTTP)
-def test_nothing_is_sent_if_aiohttp_ignores_a_tls_setting(run, ignored):
+@pytest.mark.parametrize("ignored", CHANGES_OF_THE_LOOP)
+def test_nothing_is_sent_if_the_event_loop_ignores_a_tls_setting(run, ignored):
     refusal = ("Unavailable",)
     if ignored == "host_name":  # Python 3.15 itself refuses to begin such a handshake.
         refusal += ("ValueError('check_hostname requires server_hostname')",)
-    for result in run(timeout_s=1, refusal=refusal, after_connect=CHANGES_OF_AIOHTTP[ignored]):
+    for result in run(timeout_s=1, refusal=refusal, after_connect=CHANGES_OF_THE_LOOP[ignored]):
         assert result.startswith(refusal)
 
 

@@ -64,7 +64,7 @@ def test_more_threads_than_slots_write_once_each(client: pawl.Client, name: str)
 
 
 def test_view_shows_whole_revisions(client: pawl.Client, name: str) -> None:
-    large = bytes(600_000)  # One message is larger than the buffers of aiohttp.
+    large = bytes(600_000)  # One message is larger than the buffers of a connection.
     with client.view(name) as view:
         first = view.snapshot
         assert view.wait(first.revision, timeout=0.01) is None

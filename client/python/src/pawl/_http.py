@@ -1,28 +1,24 @@
-"""The HTTP transport, which makes single attempts. Only this module uses aiohttp.
+"""The HTTP transport, which makes single attempts.
 
 A `Member` holds the measured response times of one endpoint. A `Route` lasts from the choice of a
 member until the client fails over to the next one. A `Channel` owns at most one connection, and
 reconnects when the route changes.
-
-aiohttp suits exactly-once writes: it never retries a POST automatically, and it ignores
-HTTP_PROXY and .netrc unless it is asked to read them.
 """
 
 import asyncio
-import io
 import math
 import socket
+import ssl
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from enum import IntEnum
 from functools import partial
 from typing import Any, NoReturn
 
-import aiohttp
 import msgspec
-from aiohttp.abc import AbstractResolver
 
 from ._base import in_thread, now
+from ._link import Link, format_head
 from ._messages import Json, Method, Response, Stream, encode
 from ._settings import Settings
 
@@ -181,7 +177,7 @@ class Member:
         )
 
 
-class Route(AbstractResolver):
+class Route:
     """The choice of an endpoint, until it fails. The route `number + 1` uses the next endpoint.
 
     A route resolves its host name once. Each round through the endpoints starts with a different
@@ -192,24 +188,43 @@ class Route(AbstractResolver):
         self.number, self._round = number, number // len(members)
         self.member = members[number % len(members)]
         self.url = self.member.url
+        self._scheme, _, self._address = self.url.partition("://")
+        self.host_header = "localhost" if self._scheme == "unix" else self._address
         self._lookup: asyncio.Future[Any] | None = None
 
-    async def resolve(self, host: str, port: int = 0, family: int = 0) -> list[Any]:
-        look_up = partial(socket.getaddrinfo, host, port, family, socket.SOCK_STREAM)
+    async def connect(self, tls: ssl.SSLContext | None) -> Link:
+        """Open a connection to the first address that accepts one, or raise `OSError`."""
+        loop, new_link = asyncio.get_running_loop(), partial(Link, self.member.record_arrival)
+        if self._scheme == "unix":
+            return (await loop.create_unix_connection(new_link, self._address))[1]
+        host, _, port = self._address.rpartition(":")
+        host = host.strip("[]")
+        options: dict[str, Any] = {}
+        if self._scheme == "https":
+            options = {"ssl": tls, "server_hostname": host.partition("%")[0].rstrip(".")}
+        *others, last = await self._resolve(host)
+        for address in others:
+            with suppress(OSError):
+                _, link = await loop.create_connection(new_link, address, int(port), **options)
+                break
+        else:
+            _, link = await loop.create_connection(new_link, last, int(port), **options)
+        if options and not _is_verified(link.transport):
+            link.abort()
+            raise OSError("the connection is closed, or bypasses the client's TLS settings")
+        return link
+
+    async def _resolve(self, host: str) -> list[str]:
+        if ":" in host or host.replace(".", "").isdigit():
+            return [host]
+        look_up = partial(socket.getaddrinfo, host.encode(), 0, 0, socket.SOCK_STREAM)
         try:
             self._lookup = self._lookup or in_thread(look_up)
             found = await asyncio.shield(self._lookup)
         except RuntimeError:  # The process cannot start a thread, or is exiting.
             found = look_up()
         first = self._round % len(found)
-        common = {"hostname": host, "port": port, "proto": 0, "flags": socket.AI_NUMERICHOST}
-        return [
-            {**common, "family": its_family, "host": address[0]}
-            for its_family, _, _, _, address in found[first:] + found[:first]
-        ]
-
-    async def close(self) -> None:
-        pass
+        return [address[0] for *_, address in found[first:] + found[:first]]
 
 
 class Channel:
@@ -223,7 +238,7 @@ class Channel:
         self.has_session = False  # The last response had a session header, which etcd never sends.
         self._settings = settings
         self._route: Route | None = None
-        self._session: aiohttp.ClientSession | None = None
+        self._link: Link | None = None
         self._is_closed = False
         self._task: asyncio.Task[Any] | None = None  # The task that `interrupt()` may cancel.
         self._is_connected = self._is_interrupted = False  # These describe the current attempt.
@@ -241,28 +256,23 @@ class Channel:
     ) -> R:
         """Return the response to one request, within `limit` seconds."""
         with self._attempt(route, is_retryable):
-            async with (
-                asyncio.timeout(limit),
-                await self._send(route, method.path, [body], headers) as reply,
-            ):
-                pieces = []
-                while piece := await reply.content.readany():  # Any data is a liveness signal.
-                    route.member.record_arrival()
-                    pieces.append(piece)
-        self.has_session = "grpc-metadata-pawl-session" in reply.headers
-        return _parse(route, method, body, b"".join(pieces), reply)
+            async with asyncio.timeout(limit):
+                reply = await self._send(route, method.path, encode(body), headers)
+                data = await reply.read_all()
+        self.has_session = b"grpc-metadata-pawl-session" in reply.headers
+        return _parse(route, method, body, data, reply)
 
     async def check_health(self, route: Route, limit: float, keeps_connection: bool) -> None:
         """Send the cheapest request that a member answers locally. Any response shows liveness."""
         began = now()
         headers = {} if keeps_connection else {"Connection": "close"}
         with self._failures(route):
-            async with (
-                asyncio.timeout(limit),
-                await self._request(route, "version", headers) as reply,
-            ):
+            async with asyncio.timeout(limit):
+                reply = await self._request(route, "version", headers)
                 route.member.record_response(now() - began, is_health_check=True)
-                await reply.read()
+                await reply.read_all()
+            if not keeps_connection:
+                reply.abort()
 
     async def stream[R: Response](
         self,
@@ -276,27 +286,25 @@ class Channel:
         """Call `receive` for each message of a stream. Fail if it is idle for `limit` seconds."""
         with self._attempt(route, is_retryable=True):
             async with asyncio.timeout(limit / 3):
-                response = await self._send(route, method.path, body, headers)
+                reply = await self._send(route, method.path, b"".join(map(encode, body)), headers)
             self.waiting_since = math.inf
-            async with response:
-                line = bytearray()  # aiohttp's readline() has a limit, and a message has none.
-                while True:
-                    async with asyncio.timeout(limit):
-                        data = await response.content.readany()
-                    if not data:
-                        break
-                    route.member.record_arrival()
-                    *ends, rest = data.split(b"\n")
-                    for end in ends:
-                        line += end
-                        receive(_parse(route, method, {}, line, response))
-                        self.failures, self.alive_at = 0, now()
-                        line.clear()
-                    line += rest
-                    if ends:
-                        await asyncio.sleep(0)  # Let consumers and lease renewals run.
-                if response.status != 200:  # The body is an error, which `_parse()` raises.
-                    _parse(route, method, {}, line, response)
+            line = bytearray()
+            while True:
+                async with asyncio.timeout(limit):
+                    data = await reply.read_some()
+                if not data:
+                    break
+                *ends, rest = data.split(b"\n")
+                for end in ends:
+                    line += end
+                    receive(_parse(route, method, {}, line, reply))
+                    self.failures, self.alive_at = 0, now()
+                    line.clear()
+                line += rest
+                if ends:
+                    await asyncio.sleep(0)  # Let consumers and lease renewals run.
+            if reply.status != 200:  # The body is an error, which `_parse()` raises.
+                _parse(route, method, {}, line, reply)
         raise Failure(route, Code.UNAVAILABLE, "the server closed the stream")
 
     def interrupt(self) -> None:
@@ -306,15 +314,10 @@ class Channel:
 
     async def aclose(self) -> None:
         self._is_closed = True
-        if self._session:
-            await self._session.close()
+        if self._link:
+            await self._link.aclose()
 
-    async def _send(
-        self, route: Route, path: str, body: list[Json], headers: Headers
-    ) -> aiohttp.ClientResponse:
-        text = b"".join(map(encode, body))
-        # aiohttp warns if a large body is passed as bytes.
-        data = text if len(text) < 2**20 else io.BytesIO(text)
+    async def _send(self, route: Route, path: str, data: bytes, headers: Headers) -> Link:
         if self._has_timed_out:
             await self._check_own_connection(route)
         response = await self._request(route, f"v3/{path}", headers, data)
@@ -335,58 +338,34 @@ class Channel:
         self._has_timed_out = False
         timer = asyncio.create_task(give_up())
         try:
-            async with await self._request(route, "version", {}) as reply:
-                route.member.record_arrival()
-                await reply.read()
+            reply = await self._request(route, "version", {})
+            await reply.read_all()
         finally:
             timer.cancel()
             self._is_connected = False  # The request itself has not been sent.
 
     async def _request(
-        self, route: Route, path: str, headers: Headers, data: bytes | io.BytesIO | None = None
-    ) -> aiohttp.ClientResponse:
-        old_route, self._route = self._route, route
-        if self._session and route is not old_route:
-            await self._session.close()
-        if self._is_closed:
-            raise Failure(route, Code.FAILED_PRECONDITION, "the client is closed")
-        if not self._session or self._session.closed:
-            self._session = aiohttp.ClientSession(
-                connector=self._new_connector(route),
-                headers={"Pawl-Client": "pawl-python", "Content-Type": "application/json"},
-                cookie_jar=aiohttp.DummyCookieJar(),
-                timeout=aiohttp.ClientTimeout(),  # No timeout: each attempt has its own.
-            )
-        base = "http://localhost" if route.url.startswith("unix://") else route.url
-        return await self._session.request(
-            "GET" if data is None else "POST",
-            f"{base}/{path}",
-            data=data,
-            headers=headers,
-            allow_redirects=False,
-        )
+        self, route: Route, path: str, headers: Headers, data: bytes | None = None
+    ) -> Link:
+        head = format_head(route.host_header, path, headers, None if data is None else len(data))
+        link = self._link
+        if not link or not link.is_reusable or route is not self._route:
+            link = await self._connect(route)
+        self._is_connected = True
+        await link.request(head, data or b"")
+        return link
 
-    def _new_connector(self, route: Route) -> aiohttp.BaseConnector:
-        """Return a connector that checks a request's connection, and records when it gets one."""
-        connector = (
-            aiohttp.UnixConnector(route.url.removeprefix("unix://"))
-            if route.url.startswith("unix://")
-            else aiohttp.TCPConnector(ssl=self._settings.tls or True, resolver=route)
-        )
-        plain_connect = connector.connect
-
-        async def connect(*arguments: Any, **options: Any) -> Any:
+    async def _connect(self, route: Route) -> Link:
+        if self._link:
+            self._link.abort()
+        if not self._is_closed:
             began = now()
-            connection = await plain_connect(*arguments, **options)
-            if route.url.startswith("https:") and not _is_verified(connection.transport):
-                connection.close()
-                raise OSError("the connection is closed, or bypasses the client's TLS settings")
-            self._is_connected = True
+            self._link, self._route = await route.connect(self._settings.tls), route
             route.member.time_to_connect = route.member.time_to_connect or now() - began
-            return connection
-
-        connector.connect = connect  # type: ignore[method-assign]
-        return connector
+        if self._is_closed or not self._link:  # It may have been closed during the connect.
+            await self.aclose()
+            raise Failure(route, Code.FAILED_PRECONDITION, "the client is closed")
+        return self._link
 
     @contextmanager
     def _attempt(self, route: Route, is_retryable: bool) -> Iterator[None]:
@@ -417,7 +396,7 @@ class Channel:
         self._is_connected = False
         try:
             yield
-        except (aiohttp.ClientError, OSError) as error:
+        except OSError as error:
             self._has_timed_out = isinstance(error, TimeoutError)
             if self._is_connected:
                 text = f"the connection failed: {str(error) or 'timed out waiting for a response'}"
@@ -425,15 +404,18 @@ class Channel:
             cause = str(error.__cause__) if error.__cause__ else ""
             text = f"cannot connect: {cause or str(error) or 'timed out'}"
             raise Failure(route, Code.UNAVAILABLE, text, "not-applied") from None
+        finally:
+            if self._link and not self._link.is_reusable:
+                self._link.abort()
 
 
-def _is_verified(transport: asyncio.Transport | None) -> bool:
+def _is_verified(transport: asyncio.Transport) -> bool:
     """Return whether our own context has checked a certificate of the server.
 
-    aiohttp silently verifies nothing if it does not recognise a context, OpenSSL accepts any name
-    if it is given none, and its configuration file can enable ciphers that need no certificate.
+    Another library may have replaced the event loop's TLS, OpenSSL accepts any name if it is given
+    none, and its configuration file can enable ciphers that need no certificate.
     """
-    if not transport or transport.get_extra_info("peercert") is None:
+    if transport.get_extra_info("peercert") is None:
         return False
     tls = transport.get_extra_info("ssl_object")
     if not hasattr(tls, "pawl_uses_ca_file") or not tls.server_hostname:
@@ -447,7 +429,7 @@ def _parse[R: Response](
     method: Method[R],
     request: Json,
     data: bytes | bytearray,
-    response: aiohttp.ClientResponse,
+    response: Link,
 ) -> R:
     """Return the message, or raise its error. A proxy's error page becomes an unnamed error."""
     status = response.status
@@ -465,7 +447,7 @@ def _parse[R: Response](
         code, name, error = _PROXY_STATUS_CODES.get(status, Code.UNAVAILABLE), "", {}
     if status == 404 and text == "Not Found":  # The server does not have this method.
         code = Code.UNIMPLEMENTED
-    outcome = response.headers.get("grpc-metadata-pawl-outcome", "")
+    outcome = response.headers.get(b"grpc-metadata-pawl-outcome", b"").decode("latin-1")
     failure = Failure(route, code, text, outcome, name)
     failure.may_retry = error.get("retry", failure.may_retry)
     raise failure

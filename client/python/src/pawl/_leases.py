@@ -4,7 +4,6 @@ import asyncio
 import itertools
 import math
 import random
-import secrets
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -71,7 +70,7 @@ class Leases:
         self._connection = connection
         self._renewals, self._reports = connection.new_channel(), connection.new_channel()
         self._block = 0  # The first grant chooses it, so copies of an unused client differ.
-        self._counter = itertools.count(secrets.randbelow(_BLOCK))
+        self._counter = itertools.count(random.SystemRandom().randrange(_BLOCK))
         self._leases: dict[int, Lease] = {}
         self._shortest_ttl = math.inf
         self._timers: list[Loop] = []
@@ -83,7 +82,8 @@ class Leases:
 
     async def grant(self, ttl: float, delay: float, notify: Callable[[], None]) -> Lease:
         # Copies of a process can share the state of getrandom(), so the wall clock is mixed in.
-        self._block = self._block or 1 + (secrets.randbits(64) ^ time.time_ns()) % (2**39 - 1)
+        bits = random.SystemRandom().getrandbits(64)
+        self._block = self._block or 1 + (bits ^ time.time_ns()) % (2**39 - 1)
         exact = {"pawl-exact-ttl": "true"}
         while True:
             number = self._block * _BLOCK + next(self._counter) % _BLOCK

@@ -115,10 +115,9 @@ class _StandardContext(_STANDARD_CONTEXT):  # type: ignore[misc, valid-type]
 
 
 class _OuterContext(ssl.SSLContext):
-    """A context that aiohttp still recognises after `ssl.SSLContext` has been replaced."""
+    """A context that only has `wrap_bio()` called, which hands over to the current context."""
 
-    __class__ = property(lambda _: ssl.SSLContext)
-    # aiofastnet, which aiohttp uses if it is installed, would otherwise not call `wrap_bio()`.
+    # aiofastnet, which can replace the connections of asyncio, would otherwise skip `wrap_bio()`.
     _aiofastnet_force_fallback_ssl = True
 
 

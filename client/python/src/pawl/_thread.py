@@ -8,7 +8,6 @@ module has been imported.
 import _thread
 import asyncio
 import atexit
-import multiprocessing.util
 import os
 import selectors
 import sys
@@ -92,8 +91,7 @@ class LoopThread:
         self._has_ended = False  # The loop would not finish another task.
         self._closing = asyncio.Event()
         atexit.register(self.close)
-        self._add_finalizer()
-        multiprocessing.util.register_after_fork(self, LoopThread._add_finalizer)
+        self._finalizer: Any = None
 
     @property
     def is_started(self) -> bool:
@@ -104,6 +102,10 @@ class LoopThread:
         self.process.claim()
         if self._loop or self._is_closed:
             return
+        # A multiprocessing child has always imported this module, which is slow to import.
+        if (util := sys.modules.get("multiprocessing.util")) and not self._finalizer:
+            self._add_finalizer()
+            util.register_after_fork(self, LoopThread._add_finalizer)
         try:
             with self._starting:
                 self._start_with(Context().run(_Loop))
@@ -152,7 +154,7 @@ class LoopThread:
         def start() -> None:
             nonlocal task
             if not self._has_ended:
-                task = asyncio.create_task(work)
+                task = asyncio.create_task(work, eager_start=True)
                 task.add_done_callback(lambda _: done.release())
 
         def cancel() -> None:
@@ -206,7 +208,8 @@ class LoopThread:
                 self._loop.running.release()
 
     def _unregister(self) -> None:
-        self._finalizer.cancel()
+        if self._finalizer:
+            self._finalizer.cancel()
         atexit.unregister(self.close)
 
     def _may_block(self) -> bool:
@@ -234,11 +237,12 @@ class LoopThread:
 
     def _add_finalizer(self) -> None:
         """Register `_end_child`. Each multiprocessing child discards the inherited finalizers."""
-        self._finalizer = multiprocessing.util.Finalize(None, self._end_child, exitpriority=-99)
+        util = sys.modules["multiprocessing.util"]
+        self._finalizer = util.Finalize(None, self._end_child, exitpriority=-99)
 
     def _end_child(self) -> None:
         """Close an inherited client in a multiprocessing child, which discards atexit handlers."""
-        if multiprocessing.parent_process():
+        if sys.modules["multiprocessing"].parent_process():
             self.close()
 
     def _hide_from_greenlets(self) -> None:
