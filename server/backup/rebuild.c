@@ -116,6 +116,22 @@ static void write_rows(struct rebuild *r)
     r->rows = changeset_new();
 }
 
+/* Turn the draft into an ordinary state.db, which is durable. */
+static void reopen(struct rebuild *r)
+{
+    char error[512];
+
+    if (statedb_sync_draft(r->db) != STATEDB_OK) {
+        log_die("restore: %s", statedb_error(r->db));
+    }
+    statedb_close(r->db);
+    if (statedb_open(r->target, nullptr, r->options->cluster_id,
+                     r->options->member_id, &r->db, error,
+                     sizeof(error)) != STATEDB_OK) {
+        log_die("restore: %s", error);
+    }
+}
+
 /* The restore stops before the disk is full: during a migration, etcd may run
  * on the same disk, and would exit. The space cannot be checked in advance,
  * because most pages of the source may be free. */
@@ -123,10 +139,7 @@ static void check_space(const struct rebuild *r)
 {
     char error[512];
 
-    /*
-     * Twice the size is needed, because the rows are written to the WAL and to
-     * the file.
-     */
+    /* Twice the size covers SQLite's overhead for small rows. */
     if (!files_have_space(r->target, 2 * r->rows->bytes, error,
                           sizeof(error))) {
         log_die("restore: the disk containing %s is nearly full after copying "
@@ -517,8 +530,8 @@ struct rebuilt rebuild_state(const struct options *o, const char *path)
     enum bootstrap_skip skip = BOOTSTRAP_SKIP_NONE;
     char error[512];
 
-    if (statedb_open(path, nullptr, o->cluster_id, o->member_id, &r.db, error,
-                     sizeof(error)) != STATEDB_OK) {
+    if (statedb_open_draft(path, o->cluster_id, o->member_id, &r.db, error,
+                           sizeof(error)) != STATEDB_OK) {
         log_die("restore: %s", error);
     }
     read_source(&r);
@@ -534,6 +547,7 @@ struct rebuilt rebuild_state(const struct options *o, const char *path)
         (const uint64_t[]){(uint64_t)r.revision, (uint64_t)r.compacted, skip},
         3, RESTORED_INDEX);
     write_rows(&r);
+    reopen(&r);
     changeset_free(r.rows);
     leases_free(r.leases);
     free_leased_keys(&r);

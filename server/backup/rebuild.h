@@ -23,7 +23,8 @@ struct rebuilt {
 /*
  * Fill the empty file at path from o->restore_from, and check that a member can
  * load it. The file gets the cluster id and member id in o. This function logs
- * its progress, and terminates the process if it fails.
+ * its progress, and terminates the process if it fails. The file is garbage
+ * after a failure or a crash.
  */
 struct rebuilt rebuild_state(const struct options *o, const char *path);
 

@@ -235,7 +235,8 @@ struct statedb {
     struct {
         uint64_t rows_sum;
         int64_t origin_sum;
-    } committed; /* the last committed sums, restored if a write fails */
+    } committed;   /* the last committed sums, restored if a write fails */
+    bool is_draft; /* see statedb_open_draft() */
     struct buffer value;          /* holds the result of statedb_read_value() */
     struct statedb_origin origin; /* the origin that is stored in the file */
     int64_t origin_sum; /* the checksum of origin and Raft's configuration */

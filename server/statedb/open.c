@@ -276,6 +276,17 @@ enum statedb_status statedb_configure(struct statedb *db)
     return STATEDB_OK;
 }
 
+/* A draft is thrown away after any failure, so it needs no journal. */
+static enum statedb_status configure_draft(struct statedb *db)
+{
+    db->page_bytes = STATEDB_PAGE_BYTES;
+    return sql_execute(db->writer,
+                       "PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF;"
+                       "PRAGMA secure_delete = OFF;" SQL_NO_PAGE_LIMIT)
+               ? STATEDB_OK
+               : statedb_fail(db, "turn off the journal");
+}
+
 static enum statedb_status check_ids(struct statedb *db, uint64_t cluster_id,
                                      uint64_t member_id)
 {
@@ -480,9 +491,9 @@ enum statedb_status statedb_open_files(struct statedb *db)
         st = set_format(db);
     }
     if (st == STATEDB_OK) {
-        st = statedb_configure(db);
+        st = db->is_draft ? configure_draft(db) : statedb_configure(db);
     }
-    if (st == STATEDB_OK) {
+    if (st == STATEDB_OK && !db->is_draft) {
         st = checkpoint_old_wal(db);
     }
     if (st == STATEDB_OK && empty) {
@@ -518,14 +529,15 @@ enum statedb_status statedb_open_files(struct statedb *db)
     return st;
 }
 
-enum statedb_status statedb_open(const char *path, const char *vfs,
-                                 uint64_t cluster_id, uint64_t member_id,
-                                 struct statedb **out, char *error,
-                                 size_t error_size)
+static enum statedb_status open_as(bool is_draft, const char *path,
+                                   const char *vfs, uint64_t cluster_id,
+                                   uint64_t member_id, struct statedb **out,
+                                   char *error, size_t error_size)
 {
     struct statedb *db = mem_alloc(1, sizeof(*db));
     enum statedb_status st;
 
+    db->is_draft = is_draft;
     db->path = mem_strdup(path);
     db->vfs = vfs;
     db->cluster_id = cluster_id;
@@ -544,6 +556,40 @@ enum statedb_status statedb_open(const char *path, const char *vfs,
         *out = nullptr;
     }
     return st;
+}
+
+enum statedb_status statedb_open(const char *path, const char *vfs,
+                                 uint64_t cluster_id, uint64_t member_id,
+                                 struct statedb **out, char *error,
+                                 size_t error_size)
+{
+    return open_as(false, path, vfs, cluster_id, member_id, out, error,
+                   error_size);
+}
+
+enum statedb_status statedb_open_draft(const char *path, uint64_t cluster_id,
+                                       uint64_t member_id, struct statedb **out,
+                                       char *error, size_t error_size)
+{
+    return open_as(true, path, nullptr, cluster_id, member_id, out, error,
+                   error_size);
+}
+
+/* The sync uses the descriptor that has written the pages, because another one
+ * might not be told of a failed write. */
+enum statedb_status statedb_sync_draft(struct statedb *db)
+{
+    sqlite3_file *file = nullptr;
+    int code = sqlite3_file_control(db->writer, "main",
+                                    SQLITE_FCNTL_FILE_POINTER, &file);
+
+    ASSERT(db->is_draft && code == SQLITE_OK);
+    code = file->pMethods->xSync(file, SQLITE_SYNC_FULL);
+    return code == SQLITE_OK
+               ? STATEDB_OK
+               : statedb_fail_with(db, statedb_status_of(code),
+                                   "cannot sync the file: %s (SQLite %d)",
+                                   sqlite3_errstr(code), code);
 }
 
 enum statedb_status statedb_set_wal_pages(struct statedb *db, unsigned pages)

@@ -32,11 +32,14 @@ enum statedb_status statedb_hash(struct statedb *db, struct statedb_hash *h,
     while (ok && st == STATEDB_OK && bytes < STEP_BYTES &&
            sqlite3_step(q) == SQLITE_ROW) {
         ok = statedb_read_row(q, T_REVISIONS, &row);
-        st = ok ? statedb_read_value(db, q, &row) : st;
+        if (ok && statedb_has_large_value(q)) {
+            st = statedb_read_next_value(db, statedb_large_value_of(q), &row);
+        }
         h->sum += (uint64_t)sqlite3_column_int64(q, REVISION_CHECKSUM_COLUMN);
         bytes += ROW_BYTES_MIN + row.kv.key.size + row.kv.value.size;
         n++;
     }
+    statedb_end_values(db);
     if (sqlite3_reset(q) != SQLITE_OK) {
         return statedb_fail(db, "verify the stored revisions");
     }

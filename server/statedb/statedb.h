@@ -48,6 +48,16 @@ enum statedb_status statedb_open(const char *path, const char *vfs,
                                  uint64_t cluster_id, uint64_t member_id,
                                  struct statedb **out, char *error,
                                  size_t error_size);
+/*
+ * As statedb_open(), for an empty file that is filled by statedb_write() with
+ * no journal and no sync. After a failure or a crash, the file is garbage, so
+ * the caller must have marked it as unfinished. Once statedb_sync_draft() has
+ * succeeded, close it; statedb_open() then makes it an ordinary state.db.
+ */
+enum statedb_status statedb_open_draft(const char *path, uint64_t cluster_id,
+                                       uint64_t member_id, struct statedb **out,
+                                       char *error, size_t error_size);
+enum statedb_status statedb_sync_draft(struct statedb *db);
 void statedb_close(struct statedb *db);
 /*
  * Checkpoint the WAL after a commit if it has at least this many pages; 0 means
