@@ -12,6 +12,8 @@ A worker is started as `WORKER LIBRARY URL,...`, with pawlctl's variables for TL
     view        open a view of the prefix, and keep it
     change      write the key, and wait until the last view has it
     lock        acquire and release a lock
+    take        acquire one more lock, whose name is not in use, and keep it
+    release     release the last of these locks
 """
 
 import argparse
@@ -42,6 +44,8 @@ PREFIX = "/registry/größen/東京/production/payments/settlement-workers/insta
 LIBRARIES = "python asyncio go java c"
 VIEWS = "python asyncio go java"
 ANY = f"{LIBRARIES} json"
+LOCK_PHASES = ("take", "keep", "release")
+KEEP_S = 7  # It spans two renewals of a lock with the default TTL.
 
 
 class Data(NamedTuple):
@@ -79,6 +83,7 @@ ROWS = [
     Row("put", ANY, "put", FEW, 20, "calls"),
     Row("threads", LIBRARIES, "threads", FEW, 10, "calls"),
     Row("lock", LIBRARIES, "lock", FEW, 5, "calls"),
+    *(Row(f"{phase}-locks", LIBRARIES, phase, FEW, 500, "calls") for phase in LOCK_PHASES),
     Row("views", VIEWS, "view", FEW, 30, "calls"),
     Row("prefix-10", ANY, "prefix", FEW, 30, "calls"),
     Row("prefix", ANY, "prefix", MANY),
@@ -233,9 +238,19 @@ class Side:
             yield lambda: self.measure(start, cpu_time_of_ended_children)
             return
         with self.worker(command, row) as (pid, do):
+
+            def measure(operation: str) -> Times:
+                if operation == "keep":
+                    return self.measure(lambda: time.sleep(KEEP_S), lambda: cpu_time(pid))
+                return self.measure(lambda: do(operation, row.calls), lambda: cpu_time(pid))
+
+            def measure_phase() -> Times:
+                phases = [p for p in LOCK_PHASES if p != "keep" or row.operation == "keep"]
+                return {phase: measure(phase) for phase in phases}[row.operation]
+
             if row.operation == "change":
                 do("view", 1)
-            yield lambda: self.measure(lambda: do(row.operation, row.calls), lambda: cpu_time(pid))
+            yield measure_phase if row.operation in LOCK_PHASES else lambda: measure(row.operation)
 
 
 def compare(client: str, row: Row, sides: list[Side], work: pathlib.Path, rounds: int) -> str:

@@ -10,6 +10,7 @@
 #include <string.h>
 
 #define THREADS 16
+#define HELD_MAX 5000
 
 /* One line of the input. */
 struct task {
@@ -59,7 +60,10 @@ static void read_backlog(struct pawl *p, const struct task *t)
 
 static void run_once(struct pawl *p, const struct task *t)
 {
+    static struct pawl_hold *held[HELD_MAX];
+    static size_t n_held;
     struct pawl_hold *hold;
+    char name[32];
 
     if (strcmp(t->operation, "put") == 0) {
         check(p, pawl_put(p, pawl_text(t->key), t->value, NULL, NULL));
@@ -70,6 +74,14 @@ static void run_once(struct pawl *p, const struct task *t)
     } else if (strcmp(t->operation, "lock") == 0) {
         check(p, pawl_lock_hold(p, pawl_text("lock"), NULL, &hold));
         check(p, pawl_hold_release(p, hold));
+    } else if (strcmp(t->operation, "take") == 0) {
+        if (n_held == HELD_MAX) {
+            errx(1, "too many locks");
+        }
+        snprintf(name, sizeof(name), "lock-%zu", n_held);
+        check(p, pawl_lock_hold(p, pawl_text(name), NULL, &held[n_held++]));
+    } else if (strcmp(t->operation, "release") == 0) {
+        check(p, pawl_hold_release(p, held[--n_held]));
     } else { /* "get" and "threads" */
         read_keys(p, t->key, false, 1);
     }

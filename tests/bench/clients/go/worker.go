@@ -34,6 +34,12 @@ func must[T any](result T, err error) T {
 	return result
 }
 
+func pop[T any](list *[]T) T {
+	last := (*list)[len(*list)-1]
+	*list = (*list)[:len(*list)-1]
+	return last
+}
+
 // expectAll takes the results of a prefix read, however many the library of a tree returns.
 func expectAll[T any](kvs []T, others ...any) {
 	if len(kvs) != keys {
@@ -44,13 +50,16 @@ func expectAll[T any](kvs []T, others ...any) {
 func pawlOperations(urls []string) map[string]func() {
 	c := must(pawl.Connect(pawl.Config{Endpoints: urls, Timeout: time.Minute}))
 	var view *pawl.View
+	var held []*pawl.Lock
 	return map[string]func(){
-		"get":    func() { must(c.Get(ctx, key)) },
-		"put":    func() { must(c.Put(ctx, key, value)) },
-		"prefix": func() { expectAll(c.GetPrefix(ctx, prefix)) },
-		"view":   func() { view = must(c.View(ctx, prefix)) },
-		"change": func() { must(view.Wait(ctx, must(c.Put(ctx, key, value))-1)) },
-		"lock":   func() { must(0, must(c.Lock(ctx, "lock")).Release(ctx)) },
+		"take":    func() { held = append(held, must(c.Lock(ctx, fmt.Sprint("lock-", len(held))))) },
+		"release": func() { must(0, pop(&held).Release(ctx)) },
+		"get":     func() { must(c.Get(ctx, key)) },
+		"put":     func() { must(c.Put(ctx, key, value)) },
+		"prefix":  func() { expectAll(c.GetPrefix(ctx, prefix)) },
+		"view":    func() { view = must(c.View(ctx, prefix)) },
+		"change":  func() { must(view.Wait(ctx, must(c.Put(ctx, key, value))-1)) },
+		"lock":    func() { must(0, must(c.Lock(ctx, "lock")).Release(ctx)) },
 		"backlog": func() {
 			n := 0
 			for _, err := range c.Changes(ctx, prefix, 0) {
@@ -72,10 +81,16 @@ func etcdOperations(urls []string) map[string]func() {
 	session := sync.OnceValue(func() *concurrency.Session { return must(concurrency.NewSession(c)) })
 	var pairs map[string]*mvccpb.KeyValue
 	var changes clientv3.WatchChan
+	var held []*concurrency.Mutex
 	return map[string]func(){
-		"get":    func() { must(c.Get(ctx, key)) },
-		"put":    func() { must(c.Put(ctx, key, value)) },
-		"prefix": func() { expectAll(must(c.Get(ctx, prefix, clientv3.WithPrefix())).Kvs) },
+		"take": func() {
+			held = append(held, concurrency.NewMutex(session(), fmt.Sprint("lock-", len(held))))
+			must(0, held[len(held)-1].Lock(ctx))
+		},
+		"release": func() { must(0, pop(&held).Unlock(ctx)) },
+		"get":     func() { must(c.Get(ctx, key)) },
+		"put":     func() { must(c.Put(ctx, key, value)) },
+		"prefix":  func() { expectAll(must(c.Get(ctx, prefix, clientv3.WithPrefix())).Kvs) },
 		"view": func() {
 			read := must(c.Get(ctx, prefix, clientv3.WithPrefix()))
 			pairs = map[string]*mvccpb.KeyValue{}

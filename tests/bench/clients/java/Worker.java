@@ -9,8 +9,10 @@ import java.io.BufferedReader;
 import java.io.File;
 import java.io.InputStreamReader;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.Collections;
 import java.util.HashMap;
+import java.util.List;
 import java.util.Map;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.Callable;
@@ -43,6 +45,7 @@ public class Worker {
   }
 
   private static final class Pawl implements Library {
+    private final List<pawl.Lock> held = new ArrayList<>();
     private final pawl.Client client;
     private pawl.View view;
 
@@ -58,6 +61,8 @@ public class Worker {
         case "prefix" -> expectAll(client.getPrefix(prefix).size());
         case "view" -> view = client.view(prefix);
         case "lock" -> client.lock("lock").close();
+        case "take" -> held.add(client.lock("lock-" + held.size()));
+        case "release" -> held.removeLast().close();
         case "change" -> {
           pawl.Snapshot before = view.snapshot();
           client.put(key, value);
@@ -86,6 +91,7 @@ public class Worker {
   private static final class Jetcd implements Library {
     private final GetOption all = GetOption.builder().isPrefix(true).build();
     private final Map<ByteSequence, KeyValue> pairs = new HashMap<>();
+    private final List<ByteSequence> held = new ArrayList<>();
     private final io.etcd.jetcd.Client client;
     private BlockingQueue<WatchResponse> responses;
     private long lease; // 0 until the first lock
@@ -111,6 +117,11 @@ public class Worker {
       return ByteSequence.from(text, UTF_8);
     }
 
+    private ByteSequence lock(String name) throws Exception {
+      lease = lease != 0 ? lease : client.getLeaseClient().grant(600).get().getID();
+      return client.getLockClient().lock(bytes(name), lease).get().getKey();
+    }
+
     private AutoCloseable watchFrom(long revision) {
       responses = new LinkedBlockingQueue<>();
       WatchOption option = WatchOption.builder().isPrefix(true).withRevision(revision).build();
@@ -129,11 +140,9 @@ public class Worker {
           read.getKvs().forEach(pair -> pairs.put(pair.getKey(), pair));
           watchFrom(read.getHeader().getRevision() + 1);
         }
-        case "lock" -> {
-          lease = lease != 0 ? lease : client.getLeaseClient().grant(600).get().getID();
-          var locks = client.getLockClient();
-          locks.unlock(locks.lock(bytes("lock"), lease).get().getKey()).get();
-        }
+        case "lock" -> client.getLockClient().unlock(lock("lock")).get();
+        case "take" -> held.add(lock("lock-" + held.size()));
+        case "release" -> client.getLockClient().unlock(held.removeLast()).get();
         case "change" -> {
           run("put");
           responses

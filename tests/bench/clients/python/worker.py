@@ -25,6 +25,7 @@ class Worker:
     keys: int
     value: bytes
     get: Callable[[], Any]
+    held: list[Any]
 
     def repeat(self, operation: str, calls: int) -> None:
         if operation == "threads":
@@ -81,6 +82,12 @@ class Pawl(Worker):
     def lock(self) -> None:
         self.client.lock("lock").release()
 
+    def take(self) -> None:
+        self.held.append(self.client.lock(f"lock-{len(self.held)}"))
+
+    def release(self) -> None:
+        self.held.pop().release()
+
 
 class Pyetcd(Worker):
     def __init__(self) -> None:
@@ -123,6 +130,13 @@ class Pyetcd(Worker):
         with self.client.lock("lock"):
             pass
 
+    def take(self) -> None:
+        self.held.append(self.client.lock(f"lock-{len(self.held)}", ttl=600))
+        assert self.held[-1].acquire()
+
+    def release(self) -> None:
+        self.held.pop().release()
+
 
 class PawlAsyncio(AsyncWorker):
     async def connect(self) -> None:
@@ -155,6 +169,12 @@ class PawlAsyncio(AsyncWorker):
     async def lock(self) -> None:
         async with self.client.lock("lock"):
             pass
+
+    async def take(self) -> None:
+        self.held.append(await self.client.lock(f"lock-{len(self.held)}"))
+
+    async def release(self) -> None:
+        await self.held.pop().release()
 
 
 class Aetcd(AsyncWorker):
@@ -196,6 +216,13 @@ class Aetcd(AsyncWorker):
     async def lock(self) -> None:
         async with self.client.lock(b"lock"):
             pass
+
+    async def take(self) -> None:
+        self.held.append(self.client.lock(b"lock-%d" % len(self.held), ttl=600))
+        assert await self.held[-1].acquire()
+
+    async def release(self) -> None:
+        await self.held.pop().release()
 
 
 class Http(Worker):
@@ -255,6 +282,7 @@ def main() -> None:
         "http": Http,
     }
     worker = kinds[sys.argv[1]]()
+    worker.held = []
     for line in sys.stdin.buffer:
         operation, worker.prefix, keys, size, calls = line.decode().split()
         worker.key, worker.keys, worker.value = (
