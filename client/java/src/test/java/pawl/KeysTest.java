@@ -105,7 +105,7 @@ class KeysTest {
       var marks =
           member.requests("lease/grant").stream()
               .map(request -> request.headers.getFirst("Grpc-Metadata-Pawl-Single-Use"));
-      assertEquals(Arrays.asList("true", null, "1"), marks.toList());
+      assertEquals(Arrays.asList("true", null, "true"), marks.toList());
     }
   }
 
