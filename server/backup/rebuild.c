@@ -422,9 +422,9 @@ static void check_permission(const char *from)
         log_die("restore: user %u cannot read %s: %s. Check that the path is "
                 "not a link to some other file, "
                 "and pass the backup on standard input: --restore-from - "
-                "<'%s'. If it is a state.db with a state.db-wal, "
-                "copy both to a directory of that user instead, and run 'chown "
-                "%u' on them",
+                "<'%s'. A state.db needs the files beside it, so copy its "
+                "whole directory to where that user can read it instead, and "
+                "run 'chown -R %u' on the copy",
                 (unsigned)geteuid(), from, strerror(EACCES), from,
                 (unsigned)geteuid());
     }

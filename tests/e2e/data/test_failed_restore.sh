@@ -144,8 +144,11 @@ check "also on a read-only mount" exits_with 1 pawl-salvage restore_read_only cr
 ln -s crashed/member/state.db other-name
 check "also through a link" exits_with 1 pawl-salvage restore other-name
 chmod 700 crashed
-check "also if only root can read the directory" fails quietly \
+check "also if only root can read the directory" exits_with 1 "copy its whole directory*'chown -R 961'" \
     setpriv --bounding-set -dac_read_search pawld --restore-from crashed/member/state.db --data-dir "$dir/home/unread"
+cp -r crashed/member home/copy && chown -R 961 home/copy
+check "the copy that this error advises is checked too" exits_with 1 pawl-salvage \
+    pawld --restore-from "$dir/home/copy/state.db" --data-dir "$dir/home/unread"
 quietly pawl-salvage --output salvaged crashed/member/.
 restore salvaged/backup.db 2>/dev/null
 check "the advice of the error recovers them" serves restored latest
