@@ -767,14 +767,13 @@ static enum start_status continue_asking(struct start *s)
         if (call->response != nullptr && call->response->has_data) {
             return fail(
                 s, mem_printf(
-                       "--force-new-cluster: %s (%s) is a member of cluster "
+                       "--force-new-cluster: %s is a member of cluster "
                        "%" PRIx64 ", which has a leader, so a new cluster "
                        "would cause a split brain. Start this member without "
                        "the flag, or first stop all members of that cluster. "
                        "To use the data in a separate cluster, restore it; see "
                        "docs/recover/recovery.md",
-                       call->server->name, call->address,
-                       call->response->cluster));
+                       call->address, call->response->cluster));
         }
     }
     if (s->round->n_open > 0 && clock_ms() - s->asked_ms < wait_ms) {
