@@ -8,7 +8,6 @@
 #include <string.h>
 
 #include "proto/base/bytes.h"
-#include "proto/base/text.h"
 
 static bool is_ascii(struct slice text)
 {
@@ -61,13 +60,12 @@ static struct json_object *parse_any_text(struct json_tokener *tokener,
  */
 static uint64_t unit_at(struct slice text, size_t at)
 {
-    uint64_t unit;
+    char digits[5] = "";
 
-    return text.size - at >= 6 && memcmp(text.data + at, "\\u", 2) == 0 &&
-                   text_to_number((struct slice){text.data + at + 2, 4}, 16,
-                                  &unit)
-               ? unit
-               : 0;
+    if (text.size - at >= 6 && memcmp(text.data + at, "\\u", 2) == 0) {
+        memcpy(digits, text.data + at + 2, 4); /* json-c has checked them */
+    }
+    return strtoul(digits, nullptr, 16);
 }
 
 /*

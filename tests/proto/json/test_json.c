@@ -68,6 +68,8 @@ static const struct {
     {MEMBER, "{\"peerURLs\":[\"a\\ud876\\udc00\\\\ud800\\uD83D\\uDE00b\"]}",
      "{\"peerURLs\":[\"a\xf0\xad\xa0\x80\\\\ud800\xf0\x9f\x98\x80"
      "b\"]}"},
+    {MEMBER, "{\"peerURLs\":[\"\\uD876\\uDC00\\ud876\\uDc0A\"]}",
+     "{\"peerURLs\":[\"\xf0\xad\xa0\x80\xf0\xad\xa0\x8a\"]}"},
     /* numbers */
     {RANGE, "{\"limit\":9223372036854775807}",
      "{\"limit\":\"9223372036854775807\"}"},
@@ -179,6 +181,7 @@ static const struct {
     {&etcdserverpb__member__descriptor, "{\"ID\":18446744073709551616}",
      "proto: "},
     {RANGE, "{\"a\":\"\\ud800\"}", "surrogate"},
+    {RANGE, "{\"a\":\"\\uD800\"}", "surrogate"},
     {RANGE, "{\"a\":\"\\udc00\\udc00\"}", "surrogate"},
     {RANGE, "{\"a\":\"\\ud83d\\ude00\",\"a\":1}", "duplicate field"},
     {RANGE, "{\"limit\":1,\"limit\":2}", "duplicate field"},
