@@ -81,7 +81,8 @@ static void reject_other_cluster(struct attempt *a)
     rpc_call_cancel(a->rpc); /* on_close() sets an outcome, which is replaced */
     a->outcome = (struct outcome){
         .code = status_code(ST_CLUSTER_ID_MISMATCH),
-        .text = status_text(ST_CLUSTER_ID_MISMATCH),
+        .text = "pawl: cluster ID mismatch: check the endpoints, or restart "
+                "this program if the cluster was restored",
         .maybe_processed = true,
         .claim = RPC_OUTCOME_UNKNOWN,
         .error = ST_CLUSTER_ID_MISMATCH,

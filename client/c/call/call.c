@@ -327,10 +327,6 @@ static void record(struct call *c, enum step step, const struct attempt *a,
     c->p->symptoms = symptoms_of(outcome_error(&a->outcome), text);
     if (d->status == PAWL_OK) {
         (void)pawl_succeed(c->p);
-    } else if (d->status == PAWL_CLUSTER_ID_MISMATCH) {
-        (void)pawl_fail(
-            c->p, d->status,
-            "%s; if the cluster was recovered, restart this program", text);
     } else if (reply->is_rejection || is_decided_read) {
         (void)pawl_fail(c->p, d->status, "%s",
                         text[0] != '\0' ? text

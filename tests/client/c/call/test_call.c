@@ -578,7 +578,9 @@ TEST(response_of_another_cluster_fails_its_call)
 {
     ctl_set_cluster(p, 0xb);
     ck_assert_int_eq(get("k"), PAWL_CLUSTER_ID_MISMATCH);
+    ck_assert_says("restart this program");
     ck_assert_int_eq(put("k", "v"), PAWL_MAYBE_APPLIED);
+    ck_assert_says("restart this program");
 }
 
 TEST(write_after_an_unanswered_write_uses_a_new_connection)
