@@ -368,9 +368,11 @@ enum pawl_status register_fenced(struct pawl *p, struct pawl_bytes key,
     st = await_response(p, r, 2 * (int64_t)p->call_timeout_ms);
     if (st != PAWL_OK) {
         char *error = mem_strdup(p->error);
+        unsigned symptoms = p->symptoms;
 
         (void)pawl_registration_close(p, r); /* or else the lease expires */
         (void)pawl_fail(p, st, "%s", error);
+        p->symptoms = symptoms;
         free(error);
         *registration = nullptr;
     }

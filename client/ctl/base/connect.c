@@ -536,7 +536,8 @@ int ctl_fail(struct ctl *ctl, enum pawl_status status)
     if (ctl->needs_enclosing_locks && ctl->options.fenced != CTL_YES &&
         ctl->fence.token != 0 &&
         (status == PAWL_FENCED || status == PAWL_UNSUPPORTED ||
-         ctl_last_cause(ctl->pawl) == CAUSE_PERMISSION)) {
+         (status == PAWL_DENIED &&
+          HAS_SYMPTOM(ctl_last_symptoms(ctl->pawl), SYMPTOM_DENIED)))) {
         fputs("A write under 'pawlctl lock' or 'elect' needs that lock: it "
               "must be held, in this cluster, and readable by this user. To "
               "write without it, use --fenced=false.\n",

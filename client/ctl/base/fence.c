@@ -134,6 +134,12 @@ static int check_lock(struct ctl *ctl, const char *name)
     empty = pawl_txn_new();
     ctl->fence = lock; /* for the advice of ctl_fail() */
     code = ctl_finish(ctl, pawl_txn_commit(ctl->pawl, empty, &lock, nullptr));
+    if (code != CTL_OK && ctl->options.fenced == CTL_YES) {
+        ctl_say(ctl->err,
+                "The write also needs the enclosing lock with the key '%s'. To "
+                "use only one lock, pass --fence-key and --fence-token.",
+                (const char *)lock.key.data);
+    }
     ctl->fence = sent;
     pawl_txn_free(empty);
     return code;

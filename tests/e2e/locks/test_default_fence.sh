@@ -115,9 +115,16 @@ for writer in "--endpoints $(endpoint other) 7" "--endpoints $(endpoint etcd) 1"
         check "a put with $flag $value under 'lock $mode' names the flag that it needs" exits_with "$code" '*--fenced=false' \
             "${lock[@]}" job "$mode" -- pawlctl "$flag" "$value" put /app/k 3
     done
+    for write in 'put /app/k 3 --ttl 1h' 'del /app/k' 'import keys.json' 'register /app/k 3 -- true'; do
+        # shellcheck disable=SC2086 # word splitting is intended
+        check "and so does '$write'" exits_with "$code" '*--fenced=false' \
+            "${lock[@]}" job -- pawlctl "$flag" "$value" $write
+    done
     check "with which it is applied" exits_with 0 OK \
         "${lock[@]}" job -- pawlctl "$flag" "$value" put /app/k 3 --fenced=false
 done
+check "--fenced names an outer lock that its user may not read" exits_with 1 "*'job/*--fence-key" \
+    "${lock[@]}" job -- pawlctl lock /app/inner -- pawlctl --user app:app put /app/k 4 --fenced
 check "--fence-key chooses one of the locks" is_applied lock job -- pawlctl lock inner -- \
     sh -c 'pawlctl put /app/k 4 --fence-key "$PAWL_LOCK_KEY" --fence-token "$PAWL_FENCING_TOKEN"'
 check "a denied put outside a lock gets no advice" bash -c '! pawlctl --user app:app put k v 2>&1 | grep fenced'
