@@ -7,6 +7,7 @@ import random
 import pytest
 
 from pawl import _link
+from pawl._http import Member, Route
 from pawl._link import Link, format_head
 
 BODY = b'{"header": {"revision": "7"}}\n' * 3
@@ -213,6 +214,21 @@ def test_idle_connection_is_closed_but_a_waiting_one_is_not(monkeypatch):
         assert not waiting.is_closed
 
     asyncio.run(main())
+
+
+@pytest.mark.parametrize(
+    ("url", "host"),
+    [
+        ("https://Pawl.example:443", "pawl.example"),
+        ("http://[::1]:80", "[::1]"),
+        ("https://pawl.example:80", "pawl.example:80"),
+        ("http://pawl.example:443", "pawl.example:443"),
+        ("https://pawl.example:8443", "pawl.example:8443"),
+        ("unix:///run/pawl.sock", "localhost"),
+    ],
+)
+def test_host_header_is_in_the_normal_form_that_proxies_match(url, host):
+    assert Route([Member(url, lambda _: None)], 0).host_header == host
 
 
 @pytest.mark.parametrize("value", ["a\r\nX: y", "a\nb", "a\rb", "a\0", "a\x85", "ä"])

@@ -189,7 +189,9 @@ class Route:
         self.member = members[number % len(members)]
         self.url = self.member.url
         self._scheme, _, self._address = self.url.partition("://")
-        self.host_header = "localhost" if self._scheme == "unix" else self._address
+        # A proxy that routes by name may not expect the default port.
+        host = self._address.lower().removesuffix(":443" if self._scheme == "https" else ":80")
+        self.host_header = "localhost" if self._scheme == "unix" else host
         self._lookup: asyncio.Future[Any] | None = None
 
     async def connect(self, tls: ssl.SSLContext | None) -> Link:
