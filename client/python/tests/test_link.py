@@ -216,6 +216,14 @@ def test_idle_connection_is_closed_but_a_waiting_one_is_not(monkeypatch):
     asyncio.run(main())
 
 
+def test_idle_connection_is_not_reused_although_its_event_loop_has_not_run(monkeypatch):
+    _, link = run([SIZED])
+    assert link.is_reusable
+    later = _link.now() + _link._IDLE_MAX
+    monkeypatch.setattr(_link, "now", lambda: later + 1)
+    assert not link.is_reusable
+
+
 @pytest.mark.parametrize(
     ("url", "host"),
     [

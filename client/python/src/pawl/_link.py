@@ -59,7 +59,9 @@ class Link(asyncio.BufferedProtocol):
     @property
     def is_reusable(self) -> bool:
         is_open = not self._error and not self.transport.is_closing()
-        return self._is_complete and self._keeps_alive and is_open
+        # The idle timer is late if the event loop has not been running.
+        is_fresh = now() < self._idle_since + _IDLE_MAX
+        return self._is_complete and self._keeps_alive and is_open and is_fresh
 
     async def request(self, head: bytes, body: bytes) -> None:
         """Send a request, and wait for the headers of its response. It must be reusable."""
