@@ -3,6 +3,7 @@
 import asyncio
 import os
 import random
+import socket
 
 import pytest
 
@@ -237,6 +238,29 @@ def test_idle_connection_is_not_reused_although_its_event_loop_has_not_run(monke
 )
 def test_host_header_is_in_the_normal_form_that_proxies_match(url, host):
     assert Route([Member(url, lambda _: None)], 0).host_header == host
+
+
+def test_address_that_hangs_or_refuses_does_not_hide_the_next_one(monkeypatch):
+    names = ["127.0.0.2", "127.0.0.3", "127.0.0.1"]
+    monkeypatch.setattr(socket, "getaddrinfo", lambda *_: [(0, 0, 0, "", (n, 0)) for n in names])
+
+    async def main():
+        loop = asyncio.get_running_loop()
+        connect = loop.create_connection
+
+        async def hang_or_connect(factory, host, port):
+            return await (asyncio.Future() if host == names[0] else connect(factory, host, port))
+
+        monkeypatch.setattr(loop, "create_connection", hang_or_connect)
+        with socket.socket() as server:
+            server.bind((names[2], 0))
+            server.listen()
+            url = f"http://pawl.example:{server.getsockname()[1]}"
+            link = await asyncio.wait_for(Route([Member(url, print)], 0).connect(None), 60)
+            assert link.transport.get_extra_info("peername") == server.getsockname()
+            await link.aclose()
+
+    asyncio.run(main())
 
 
 @pytest.mark.parametrize("value", ["a\r\nX: y", "a\nb", "a\rb", "a\0", "a\x85", "ä"])

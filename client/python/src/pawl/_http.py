@@ -9,6 +9,7 @@ import asyncio
 import math
 import socket
 import ssl
+from asyncio.staggered import staggered_race
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from enum import IntEnum
@@ -27,6 +28,7 @@ Headers = Mapping[str, str]
 _SLOW_HEALTH_CHECK_MEMORY = 10  # A slow check lengthens the timeout for this many seconds.
 _DOUBLINGS_MAX = 4  # The backoff between health checks doubles at most this many times.
 _HEALTH_CHECK_TIME_MAX = 1.5  # A health check's measured time is capped at this many seconds.
+_NEXT_ADDRESS_DELAY = 0.25  # The seconds after which a name's next address is tried too (RFC 8305).
 _TIMEOUT_SLICES = 5  # The timeout is counted in this many sleeps, to detect a late timer.
 
 
@@ -204,17 +206,23 @@ class Route:
         options: dict[str, Any] = {}
         if self._scheme == "https":
             options = {"ssl": tls, "server_hostname": host.partition("%")[0].rstrip(".")}
-        *others, last = await self._resolve(host)
-        for address in others:
-            with suppress(OSError):
-                _, link = await loop.create_connection(new_link, address, int(port), **options)
-                break
-        else:
-            _, link = await loop.create_connection(new_link, last, int(port), **options)
-        if options and not _is_verified(link.transport):
-            link.abort()
-            raise OSError("the connection is closed, or bypasses the client's TLS settings")
-        return link
+        links: list[Link] = []
+
+        async def try_address(address: str) -> None:
+            _, link = await loop.create_connection(new_link, address, int(port), **options)
+            links.append(link)
+
+        attempts = [partial(try_address, address) for address in await self._resolve(host)]
+        try:
+            *_, errors = await staggered_race(attempts, _NEXT_ADDRESS_DELAY)
+            if not links:
+                raise errors[-1] or OSError()
+            if options and not _is_verified(links[0].transport):
+                raise OSError("the connection is closed, or bypasses the client's TLS settings")
+            return links.pop(0)
+        finally:
+            for link in links:  # They have lost the race, or the call was cancelled.
+                link.abort()
 
     async def _resolve(self, host: str) -> list[str]:
         if ":" in host or host.replace(".", "").isdigit():
