@@ -577,8 +577,16 @@ static void end_early(struct call *c, const char *why)
     end(c);
 }
 
-/* Ends the call as the last login has ended. */
-static void end_as_denied(struct call *c)
+static void on_backoff_end(struct attempt *a);
+
+static void schedule_attempt(struct call *c, uint64_t ms)
+{
+    c->attempt = (struct attempt){.p = c->p, .on_end = on_backoff_end};
+    attempt_delay(&c->attempt, ms);
+}
+
+/* Treats a pause of the logins as another rejection of the password. */
+static void deny_for_now(struct call *c, uint64_t pause_ms)
 {
     c->reply.status =
         pawl_fail(c->p, PAWL_DENIED, "%s", status_text(ST_AUTH_FAILED));
@@ -586,15 +594,12 @@ static void end_as_denied(struct call *c)
     c->reply.is_transient = c->p->shared->has_logged_in;
     c->reply.is_rejection = true;
     c->p->symptoms = symptoms_of(ST_AUTH_FAILED, nullptr);
-    end(c);
-}
-
-static void on_backoff_end(struct attempt *a);
-
-static void schedule_attempt(struct call *c, uint64_t ms)
-{
-    c->attempt = (struct attempt){.p = c->p, .on_end = on_backoff_end};
-    attempt_delay(&c->attempt, ms);
+    if (c->request->retries_rejections && c->reply.is_transient &&
+        remaining_ms(c) > 0) {
+        schedule_attempt(c, MIN(pause_ms, remaining_ms(c)));
+    } else {
+        end(c);
+    }
 }
 
 static void on_attempt_end(struct attempt *a)
@@ -656,6 +661,7 @@ static void on_backoff_end(struct attempt *a)
 {
     struct call *c = CONTAINER_OF(a, struct call, attempt);
     struct pawl *p = c->p;
+    uint64_t pause_ms = login_pause_left_ms(p);
 
     if (c->is_parked) {
         c->is_parked = false;
@@ -667,8 +673,8 @@ static void on_backoff_end(struct attempt *a)
         end(c);
     } else if (c->is_cancelled) {
         end_early(c, "interrupted");
-    } else if (login_is_paused(p)) {
-        end_as_denied(c);
+    } else if (pause_ms > 0) {
+        deny_for_now(c, pause_ms);
     } else if (!must_wait(c)) {
         start_attempt(c);
     } else if (remaining_ms(c) == 0) {

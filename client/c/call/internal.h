@@ -103,8 +103,9 @@ bool login_step(struct pawl *p, union step_message *m, struct request *r);
 bool login_step_done(struct pawl *p, const struct retry_decision *d);
 /* Starts a pause, because a server has rejected the password. */
 void login_record_rejection(struct pawl *p);
-/* Returns true if the next step would be a login, during such a pause. */
-bool login_is_paused(const struct pawl *p);
+/* Returns the rest of such a pause if the next step would be a login; else 0.
+ */
+uint64_t login_pause_left_ms(const struct pawl *p);
 
 /* ---- session.c ----------------------------------------------------------- */
 

@@ -69,9 +69,11 @@ void login_record_rejection(struct pawl *p)
     s->next_login_ms = clock_ms() + ms;
 }
 
-bool login_is_paused(const struct pawl *p)
+uint64_t login_pause_left_ms(const struct pawl *p)
 {
-    return p->token == nullptr && clock_ms() < p->shared->next_login_ms;
+    uint64_t now_ms = clock_ms(), next_ms = p->shared->next_login_ms;
+
+    return p->token == nullptr && now_ms < next_ms ? next_ms - now_ms : 0;
 }
 
 bool login_again(struct pawl *p, unsigned n_tokens, unsigned *rejections)
