@@ -38,11 +38,10 @@ check "SIGTERM ends the command and the key" value_is web/a ""
 
 # ---- a name that looks like a subcommand --------------------------------------
 ln -s "$build/pawlctl" "$dir/etcdctl"
-check "without --, the name 'break' is a usage error" exits_with 2 lock-break run lock break true
-check "with --, it names a lock" prints_exactly ran run lock break -- echo ran
-check "-- may also precede the name" prints_exactly ran run lock -- list echo ran
-check "other names need no --" prints_exactly ran run lock breakfast echo ran
-check "nor does any name under etcdctl" prints_exactly ran bounded "$dir/etcdctl" lock break echo ran
+check "without --, a command is a usage error" exits_with 2 'command after --' run lock unlock true
+check "with --, any name is that of a lock" prints_exactly ran run lock break -- echo ran
+check "an unset name does not make the command a lock" exits_with 2 'a lock name' run lock -- true true
+check "etcdctl needs no --" prints_exactly ran bounded "$dir/etcdctl" lock break echo ran
 
 # ---- modes --------------------------------------------------------------------
 start ann lock job --shared --ttl 1h --owner ann
