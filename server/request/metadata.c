@@ -28,10 +28,20 @@ static bool is_for_other_cluster(const struct rpc_call *c)
     return !slice_is(wanted, own);
 }
 
+/* A browser adds the password for a proxy to each request of the web UI. */
+static bool is_for_proxy(const struct rpc_call *c, struct slice authorization)
+{
+    struct slice value;
+
+    return slice_take_prefix(&authorization, "Basic ") &&
+           rpc_call_metadata(c, "pawl-web-ui", &value);
+}
+
 static void parse_token(struct call_metadata *m, const struct rpc_call *c)
 {
     m->has_token = rpc_call_metadata(c, "token", &m->token) ||
-                   rpc_call_metadata(c, "authorization", &m->token);
+                   (rpc_call_metadata(c, "authorization", &m->token) &&
+                    !is_for_proxy(c, m->token));
     if (m->has_token) {
         /* The prefix is optional. */
         (void)slice_take_prefix(&m->token, "Bearer ");
