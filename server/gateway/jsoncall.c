@@ -219,6 +219,18 @@ static void append_stream_error(struct buffer *b, enum status st,
     text_add(b, "}\n");
 }
 
+/*
+ * A proxy in front of the web UI may ask for a password of its own. A browser
+ * forgets that password when it gets status 401, so the web UI gets 403
+ * instead. server/request/metadata.c does not take the password for a token.
+ */
+static bool is_from_web_ui(const struct http_request *r)
+{
+    struct slice value;
+
+    return rpc_call_metadata(r->call, "pawl-web-ui", &value);
+}
+
 /* Clients of etcd up to 3.5 read the text from "error". */
 static void respond_with_error(struct http_request *r, int status,
                                enum grpc_code code, const char *text)
@@ -233,7 +245,8 @@ static void respond_with_error(struct http_request *r, int status,
         json_write_string(&body, detail, strlen(detail));
     }
     append_error(&body, rpc_call_status(r->call), code, text);
-    http_respond(r, status, "application/json", body.data, body.size);
+    http_respond(r, status == 401 && is_from_web_ui(r) ? 403 : status,
+                 "application/json", body.data, body.size);
     buffer_release(&body);
 }
 

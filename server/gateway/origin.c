@@ -22,6 +22,10 @@
 
 #define SEPARATORS ", \t"
 #define LOOPBACK_HOSTS "localhost,127.0.0.1,::1"
+/* The characters of a host and a port (RFC 3986 §3.2.2). */
+#define HOST_CHARACTERS                                                        \
+    "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"           \
+    "-._~%!$&'()*+,;=[]:"
 /* The limit for an origin, which is sent back in a header. It exceeds the
  * longest host name. */
 #define ORIGIN_BYTES_MAX 512
@@ -112,8 +116,7 @@ static bool is_on_loopback(const struct http_request *r, const char *origin,
            has(LOOPBACK_HOSTS, without_port(r, host + 3));
 }
 
-/* The origins of all members are allowed, because the web UI that one member
- * has served sends requests to all members. */
+/* A member's client URL is trusted, also if it has a host name and no TLS. */
 static bool is_member_origin(const struct http_request *r, const char *origin)
 {
     const struct members *ms = applier_member_set(r->service->applier);
@@ -145,8 +148,14 @@ static bool is_origin_allowed(const struct http_request *r, const char *origin)
 
 bool origin_admit(struct http_request *r)
 {
-    const char *origin = header(r, "origin");
+    const char *origin = header(r, "origin"), *host = header(r, "host");
 
+    /* A missing Host is accepted, because HAProxy's health checks send none,
+     * even with HTTP/1.1. */
+    if (host[strspn(host, HOST_CHARACTERS)] != '\0') {
+        http_respond_text(r, 400, "the request's Host header is malformed\n");
+        return false;
+    }
     if (!is_host_allowed(r)) {
         http_respond_text(
             r, 421,

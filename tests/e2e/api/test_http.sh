@@ -84,6 +84,22 @@ check "its old prefix is off" gets 404 "$url/v3beta/kv/put" -d '{"key":"YQ=="}'
 check "the web UI is off" gets 404 "$url/ui/"
 check "gRPC is served" test "$(ctl put a 1)" = OK
 
+# ---- the password of a proxy -------------------------------------------------
+
+start --bcrypt-cost 4
+cluster_enable_auth || exit
+unset ETCDCTL_USER
+put_fails() { # STATUS NAME ARGUMENT...
+    put_gets "$1" "${@:3}" && grep -q "\"name\":\"$2\"" "$dir/body"
+}
+gets 200 "$url/v3/auth/authenticate" -d '{"name":"root","password":"root"}'
+token=$(jq -r .token "$dir/body")
+web_ui=(-H 'Pawl-Web-UI: 1')
+check "a client's Basic password is an invalid token, as in etcd" put_fails 401 INVALID_AUTH_TOKEN -u ann:secret
+check "that of the web UI is no token" put_fails 400 USER_EMPTY -u ann:secret "${web_ui[@]}"
+check "the web UI never gets status 401" put_fails 403 INVALID_AUTH_TOKEN -H 'Grpc-Metadata-Token: x' "${web_ui[@]}"
+check "a proxy may add a token for the web UI" put_gets 200 -H "Authorization: $token" "${web_ui[@]}"
+
 # ---- without flags -----------------------------------------------------------
 
 begin=$(date +%s)
@@ -95,6 +111,12 @@ from_page() { # STATUS ORIGIN HOST: a read, as a browser sends it without a pref
 }
 check "a program is served by any host name" put_gets 200 -H 'Host: third.test'
 check "a probe is served by any host name" gets 200 "$url/readyz" -H 'Host: third.test'
+for host in 'a b' a/b user@a 'a"'; do
+    check "the malformed host $host is rejected" gets 400 "$url/readyz" -H "Host: $host"
+done
+for host in '' my_upstream '[fe80::1%25eth0]:2379' %2Frun%2Fpawl.sock; do
+    check "a probe with the host '$host' is served" gets 200 "$url/readyz" -H "Host: $host"
+done
 for origin in http://other.test null http://localhost:1 "http://10.0.0.1:$port" \
     "http://localhost.other.test:$port"; do
     check "a page at $origin is rejected" from_page 403 "$origin" "127.0.0.1:$port"
@@ -115,7 +137,7 @@ check "it may not be read by another page" allows ""
 for host in "127.0.0.1:$port" localhost:8080 10.0.0.1:2379 '[::1]:2379'; do
     check "the web UI works at $host" from_page 200 "http://$host" "$host"
 done
-check "at localhost, it reaches the client URLs of the members" \
+check "a page at localhost reaches the client URLs of the members" \
     from_page 200 "http://localhost:$port" "127.0.0.1:$port"
 
 # ---- values of metrics -------------------------------------------------------
