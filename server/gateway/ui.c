@@ -22,7 +22,7 @@
 /* The files NAME.js of the web UI. */
 /* clang-format off */
 #define SCRIPTS(X) \
-    X(main) X(transport) X(failover) X(login) X(api) X(poll) X(text) X(dom) \
+    X(main) X(transport) X(login) X(api) X(poll) X(text) X(dom) \
     X(table) X(cluster) X(health) X(links) X(keys) X(history) X(compare) \
     X(diff) X(edit) X(locks) X(access)
 /* clang-format on */
@@ -49,82 +49,16 @@ static const struct file {
     {"/ui/icon.svg", "image/svg+xml", ui_icon_begin, ui_icon_end},
     SCRIPTS(SCRIPT_ROW)};
 
-/* The limit for all addresses in the Content-Security-Policy. A header may have
- * 8 KiB. */
-#define ADDRESS_BYTES_MAX 4096
+/* The web UI may run only the scripts of this server, and may connect only to
+ * this server. */
+#define POLICY                                                                 \
+    "default-src 'none'; script-src 'self'; style-src 'self'; "                \
+    "img-src 'self'; base-uri 'none'; form-action 'none'; "                    \
+    "frame-ancestors 'none'; connect-src 'self'"
 
-/*
- * Returns true if the URL can be listed in the policy. Content-Security-Policy
- * has no syntax for addresses like [::1].
- */
-static bool is_source(const char *url)
+static const char *make_tag(const struct http_request *r, const struct file *f)
 {
-    return url[strspn(url, "abcdefghijklmnopqrstuvwxyz"
-                           "ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-.:/")] == '\0';
-}
-
-/*
- * Appends each client URL of the members, between the texts before and after.
- * Returns false, and appends nothing, if the policy cannot list them.
- */
-static bool append_addresses(const struct http_request *r, struct buffer *out,
-                             const char *before, const char *after)
-{
-    const struct members *ms = applier_member_set(r->service->applier);
-    size_t begin = out->size, address_bytes = 0;
-
-    for (size_t i = 0; i < ms->n; i++) {
-        for (size_t j = 0; j < ms->list[i].n_client_urls; j++) {
-            const char *url = ms->list[i].client_urls[j];
-
-            if (url_socket_path(url) != nullptr) {
-                /*
-                 * Skip a Unix socket, because a browser cannot connect to it.
-                 */
-                continue;
-            }
-            address_bytes += strlen(url) + 1;
-            if (!is_source(url) || address_bytes > ADDRESS_BYTES_MAX) {
-                out->size = begin;
-                return false;
-            }
-            text_printf(out, "%s%s%s", before, url, after);
-        }
-    }
-    return true;
-}
-
-/*
- * The web UI may run only the scripts of this server, and may connect only to
- * members of the cluster.
- */
-static const char *make_policy(const struct http_request *r)
-{
-    static const char policy[] =
-        "default-src 'none'; script-src 'self'; style-src 'self'; "
-        "img-src 'self'; base-uri 'none'; form-action 'none'; "
-        "frame-ancestors 'none'; connect-src 'self'";
-    struct buffer value = {};
-    const char *copy;
-
-    text_add(&value, policy);
-    if (!append_addresses(r, &value, " ", "")) {
-        text_add(&value, " http: https:");
-    }
-    copy = arena_printf(rpc_call_arena(r->call), "%.*s", (int)value.size,
-                        (char *)value.data);
-    buffer_release(&value);
-    return copy;
-}
-
-/* The ETag covers the policy too, because after a 304 a browser keeps its old
- * policy. */
-static const char *make_tag(const struct http_request *r, const struct file *f,
-                            const char *policy)
-{
-    XXH64_hash_t hash =
-        XXH3_64bits_withSeed(f->begin, (size_t)(f->end - f->begin),
-                             XXH3_64bits(policy, strlen(policy)));
+    XXH64_hash_t hash = XXH3_64bits(f->begin, (size_t)(f->end - f->begin));
 
     return arena_printf(rpc_call_arena(r->call), "\"%016" PRIx64 "\"",
                         (uint64_t)hash);
@@ -132,11 +66,10 @@ static const char *make_tag(const struct http_request *r, const struct file *f,
 
 static void respond(struct http_request *r, const struct file *f)
 {
-    const char *policy = make_policy(r);
-    const char *tag = make_tag(r, f, policy);
+    const char *tag = make_tag(r, f);
     struct slice known;
 
-    http_add_header(r, "Content-Security-Policy", policy);
+    http_add_header(r, "Content-Security-Policy", POLICY);
     http_add_header(r, "ETag", tag);
     /* The browser must revalidate its copy, with the ETag. */
     http_add_header(r, "Cache-Control", "no-cache");
@@ -148,23 +81,29 @@ static void respond(struct http_request *r, const struct file *f)
     }
 }
 
-/* Returns the user that the browser's certificate names, or "". */
-static const char *certificate_user(const struct http_request *r)
+/* Appends the client URLs of all members, as the items of an array. */
+static void append_client_urls(const struct http_request *r, struct buffer *out)
 {
-    const struct auth *auth = applier_auth(r->service->applier);
-    const char *name = caller_certificate_user(r->service, r->call);
+    const struct members *ms = applier_member_set(r->service->applier);
 
-    return name != nullptr && auth_is_enabled(auth) &&
-                   auth_find_user(auth, name) != nullptr
-               ? name
-               : "";
+    for (size_t i = 0; i < ms->n; i++) {
+        for (size_t j = 0; j < ms->list[i].n_client_urls; j++) {
+            const char *url = ms->list[i].client_urls[j];
+
+            /* A browser cannot connect to a Unix socket. */
+            if (url_socket_path(url) == nullptr) {
+                json_write_string(out, url, strlen(url));
+                text_add(out, ",");
+            }
+        }
+    }
 }
 
-/* ui/flags.d.ts declares the exports. They need no login, so clientUrls has
- * only the addresses that the policy shows too. */
+/* ui/flags.d.ts declares the exports, which need no login. */
 static void respond_with_flags(struct http_request *r)
 {
-    const char *user = certificate_user(r);
+    const char *name = caller_certificate_user(r->service, r->call);
+    const char *user = name != nullptr ? name : "";
     struct buffer b = {};
 
     text_printf(&b,
@@ -172,7 +111,7 @@ static void respond_with_flags(struct http_request *r)
                 r->config->ui_can_write ? "true" : "false");
     json_write_string(&b, user, strlen(user));
     text_add(&b, ";\nexport const clientUrls = [");
-    (void)append_addresses(r, &b, "\"", "\","); /* the list may stay empty */
+    append_client_urls(r, &b);
     text_add(&b, "];\n");
     respond(r, &(struct file){r->path, JAVASCRIPT, (const char *)b.data,
                               (const char *)b.data + b.size});

@@ -86,6 +86,14 @@ async function takeAll(page, name) {
     await take(button.split(' ')[0].toLowerCase());
     await page.keyboard.press('Escape');
   }
+  await page.click('main button:text-is("Edit")');
+  const {kvs: [{value}]} = await call('kv/range', {key: encode('/app/config')});
+  await put('/app/config', atob(value).replace('16', '32'), await grant());
+  await page.click('dialog button:text-is("Save")');
+  await page.waitForSelector('dialog button:text-is("Overwrite"):enabled');
+  await take('conflict');
+  await page.click('dialog button:text-is("Cancel")');
+  await put('/app/config', atob(value));
   await goTo(page, '#/cluster');
 }
 
@@ -118,6 +126,11 @@ runTests(async openPage => {
     for (const [name, page] of pages) {
       await untilTrue('two broken links', async () => await page.locator('.link.broken').count() === 2);
       await page.screenshot({path: path.join(target, `${name}-failure.png`), fullPage: true});
+    }
+    killMember('n2');
+    for (const [name, page] of pages) {
+      await page.waitForSelector('#summary:text-is("Disconnected")');
+      await page.screenshot({path: path.join(target, `${name}-disconnected.png`)});
     }
   });
 });

@@ -65,6 +65,11 @@ const put = (key, value, lease) => call('kv/put', {key: encode(key), value: enco
 const killMember = (name, signal = 'SIGKILL') =>
   process.kill(Number(fs.readFileSync(`${directory}/${name}.pid`, 'utf8')), signal);
 
+async function whilePaused(member, run) {
+  killMember(member, 'SIGSTOP');
+  await run().finally(() => killMember(member, 'SIGCONT'));
+}
+
 const ALL = ['n1', 'n2', 'n3'];
 
 // Returns the output of pawlctl. It tries n1 last, because the tests most often stop that member.
@@ -72,9 +77,10 @@ const ctl = (words, input) => execFileSync(process.env.PAWLCTL,
   ['--endpoints', addresses.toReversed().join(), '--command-timeout', '100s', ...words.split(' ')],
   {encoding: 'utf8', input, stdio: 'pipe', maxBuffer: Infinity});
 
-// Calls a function of scripts/cluster.bash for each of the members.
-const forMembers = (name, members) => members.forEach(member =>
-  execFileSync('bash', ['-c', '. scripts/cluster.bash; "$@"', '-', name, directory, member], {stdio: 'inherit'}));
+// Calls a function of scripts/cluster.bash, and returns its output.
+const inCluster = (...words) => execFileSync('bash', ['-c', '. scripts/cluster.bash; "$@"', '-', ...words], {encoding: 'utf8'});
+
+const forMembers = (name, members) => members.forEach(member => inCluster(name, directory, member));
 
 const commandOf = member => fs.readFileSync(`${directory}/${member}.command`, 'utf8');
 
@@ -131,15 +137,13 @@ async function signIn(page, name, password) {
   await page.keyboard.press('Enter');
 }
 
-const allowedHosts = new Set(addresses);
-const allowHost = host => allowedHosts.add(host);
-
 const BROWSER = {executablePath: '/usr/bin/chromium', args: [
   '--no-sandbox', '--disable-gpu', '--disable-quic', '--no-first-run',
   '--disable-background-networking', '--disable-component-update', '--disable-sync']};
 
-// The driver keeps its pages visible. So this starts a browser without it, in which a tab is hidden while
-// another one is in front. run(openTab) gets a function that opens a URL in front, and returns {show, evaluate}.
+// The driver keeps its pages visible, and turns the back/forward cache off. So this starts a browser without
+// it, in which a tab is hidden while another one is in front.
+// run(openTab) gets a function that opens a URL in front, and returns {show, evaluate}.
 async function withRealTabs(run) {
   const child = spawn(BROWSER.executablePath,
     [...BROWSER.args, '--headless', '--remote-debugging-pipe', `--user-data-dir=${directory}/profile`],
@@ -169,7 +173,7 @@ async function withRealTabs(run) {
 
 // run(openPage, openWindow) runs the tests. openPage(options) has those of a browser's context.
 // openWindow() returns a function that opens tabs, which share their connections.
-// At the end, no page may have failed, or may have asked anybody but members.
+// At the end, no page may have failed, or may have sent a request to another origin than its own.
 async function runTests(run) {
   const browser = await chromium.launch(BROWSER);
   const errors = [], otherHosts = new Set();
@@ -184,7 +188,7 @@ async function runTests(run) {
     });
     page.on('request', request => {
       const {host} = new URL(request.url());
-      if (!allowedHosts.has(host)) {
+      if (!request.isNavigationRequest() && host !== new URL(page.url()).host && page.url() !== 'about:blank') {
         otherHosts.add(host);
       }
     });
@@ -195,12 +199,12 @@ async function runTests(run) {
     return () => context.newPage().then(observe);
   });
   await test('no script failed', () => equal(errors, []));
-  await test('all requests went to members', () => equal([...otherHosts], []));
+  await test('each page sent requests only to its own origin', () => equal([...otherHosts], []));
   await browser.close();
   process.exit(failed > 0 ? 1 : 0);
 }
 
 module.exports = {
-  addresses, ALL, allowHost, beginEdit, call, check, countIs, ctl, directory, encode, equal, forMembers, goTo, killMember,
-  logIn, put, restore, runTests, shows, signIn, sleep, startWith, test, texts, untilAllServe, untilTrue, urlOf, withHeld,
-  withRealTabs};
+  addresses, ALL, beginEdit, call, check, countIs, ctl, directory, encode, equal, forMembers, goTo, inCluster, killMember,
+  logIn, put, restore, runTests, shows, signIn, sleep, startWith, test, texts, untilAllServe, untilTrue, urlOf, whilePaused,
+  withHeld, withRealTabs};

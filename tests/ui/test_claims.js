@@ -4,18 +4,13 @@
 // CLUSTER is a directory of scripts/cluster.bash with n1, n2 and n3, which run with --ui-write.
 'use strict';
 const fs = require('fs');
-const {ALL, beginEdit, call, check, ctl, directory, encode, equal, forMembers, goTo, killMember, put, restore, runTests,
-       shows, signIn, startWith, test, texts, untilAllServe, untilTrue, urlOf, withHeld, withRealTabs} = require('./suite.js');
+const {ALL, beginEdit, call, check, ctl, directory, encode, equal, forMembers, goTo, put, restore, runTests,
+       shows, signIn, startWith, test, texts, untilAllServe, untilTrue, urlOf, whilePaused, withHeld, withRealTabs} = require('./suite.js');
 
 const stored = key => ctl(`get ${key} --print-value-only`).trim();
 const press = (page, name) => page.click(`dialog button:text-is("${name}")`);
 const closed = page => page.waitForSelector('dialog', {state: 'detached'});
 const says = (page, text) => page.waitForSelector(`dialog .failure:has-text("${text}")`);
-
-async function whilePaused(member, run) {
-  killMember(member, 'SIGSTOP');
-  await run().finally(() => killMember(member, 'SIGCONT'));
-}
 
 // Confirms the open dialog. The write is applied, but its response is lost.
 async function loseResponse(page, method, action) {
@@ -90,10 +85,18 @@ async function testWrites(page) {
     await closed(page);
     equal(stored('shared'), 'mine');
   });
+  await test('a write that the cluster has rejected is not in doubt', async () => {
+    await put('guarded/key', 'old');
+    await call('pawl/guard/add', {prefix: encode('guarded/'), lock: encode('writer')});
+    await beginEdit(page, 'guarded/key', 'new');
+    await press(page, 'Save');
+    await page.waitForSelector('dialog .failure:text-matches("^pawl: .*guarded.*Nothing was written")');
+    await press(page, 'Cancel');
+  });
   await test('an error has a text, even if the response has none', async () => {
     await page.route('**/pawl/lock/list', route => route.fulfill({status: 502, body: ''}));
     await goTo(page, '#/locks');
-    await page.waitForSelector('.list .failure:text-is("HTTP status 502")');
+    await page.waitForSelector('main .failure:text-is("HTTP status 502")');
   });
   await page.close();
 }
@@ -118,9 +121,10 @@ const testHiddenTab = () => test('a tab that was really hidden marks its value u
     await put('hidden', 'new');
     await whilePaused('n1', async () => {
       await tab.show();
-      await until(() => document.querySelector('.value').textContent === 'new' && document.getElementById('unchecked').hidden);
-      equal(await tab.evaluate(() => [...window.marks].join()), 'true');
+      await until(() => document.querySelector('.problem a') !== null);
     });
+    await until(() => document.querySelector('.value').textContent === 'new' && document.getElementById('unchecked').hidden);
+    equal(await tab.evaluate(() => [...window.marks].join()), 'true');
   }));
 
 async function testSignOut(page) {
@@ -129,9 +133,6 @@ async function testSignOut(page) {
     await signIn(page, 'root', 'root');
     await shows(page, 'hush');
   };
-  const traces = () => page.evaluate(() =>
-    `${location.href} ${document.documentElement.outerHTML} ${[...document.querySelectorAll('input')].map(({value}) => value)}`
-      .match(/secret|merger|hush|root/g));
   await put('secret/merger', 'hush');
   await put('app/config', 'blue');
   ctl(`snapshot save ${directory}/backup.db`);
@@ -139,51 +140,29 @@ async function testSignOut(page) {
    'user grant-role app app', 'auth enable'].forEach(words => ctl(words));
   await page.goto(urlOf('keys'));
 
-  await test('signing out needs no member, and leaves nothing for the next user', async () => {
-    await signInAsRoot();
-    await page.fill('#search', 'merger');
-    await whilePaused('n1', async () => {
-      await page.click('#sign-out');
-      check(await page.isVisible('#sign-in'));
-      equal(await traces(), null);
-    });
-    await signIn(page, 'app', 'app');
-    await page.waitForSelector('.tree summary:has-text("app/")');
-    equal(await traces(), null);
-  });
   await test('a renewal of the token that is in progress does not undo a sign-out', async () => {
-    await page.click('#sign-out');
     await signInAsRoot();
-    let retry; // the request that has waited for the renewal
+    let renewal;
     await withHeld(page, 'auth/authenticate', ({name}) => name === 'root', async () => {
       await Promise.all([page.waitForRequest('**/authenticate'), page.route('**/clusterstats',
-        route => route.fulfill({status: 401, json: {code: 16, name: 'INVALID_AUTH_TOKEN'}}), {times: 1})]);
+        route => route.fulfill({status: 403, json: {code: 16, name: 'INVALID_AUTH_TOKEN'}}), {times: 1})]);
       await page.click('#sign-out');
-      retry = page.waitForRequest('**/clusterstats');
+      renewal = page.waitForEvent('requestfinished', request => request.url().endsWith('/authenticate'));
     });
-    equal((await retry).headers()['grpc-metadata-token'], undefined);
+    await renewal;
+    equal(await page.evaluate(async () => (await import('./login.js')).hasPassword()), false);
     await signIn(page, 'app', 'app');
     await page.waitForSelector('#sign-out:text-is("Sign out app")');
-  });
-  await test('a new member does not end a login', async () => {
-    await page.route('**/member/list', async route => {
-      const json = await (await route.fetch()).json();
-      json.members?.[2].clientURLs.push('http://127.0.0.1:1');
-      await route.fulfill({json});
-    });
-    await goTo(page, '#/cluster');
-    await page.waitForSelector('.address:text-is("http://127.0.0.1:1")');
-    await page.waitForResponse('**/member/list');
-    await page.unrouteAll({behavior: 'wait'});
-    equal(await page.textContent('#sign-out'), 'Sign out app');
   });
   await test('after a restore from before authentication, the tree and the search have all keys', async () => {
     await goTo(page, '#/keys');
     await page.waitForSelector('.tree summary:has-text("app/")');
-    restore(`${directory}/backup.db`);
-    await page.waitForSelector('.tree summary:has-text("secret/")');
     await page.fill('#search', 'merger');
-    await page.waitForSelector('.browse a:text-is("secret/merger")');
+    await page.waitForSelector('.browse :text("0 matches")');
+    restore(`${directory}/backup.db`);
+    await page.waitForSelector('.browse a:text-is("secret/merger")', {timeout: 50000}); // before the next period
+    await page.fill('#search', '');
+    await page.waitForSelector('.tree summary:has-text("secret/")');
   });
   await page.close();
 }
@@ -208,7 +187,7 @@ async function testQuorum(openPage) {
   await test('a login without a quorum names the missing members, as doctor does', async () => {
     await page.reload();
     await signIn(page, 'root', 'root');
-    await page.waitForSelector(`#sign-in-error${MISSING}`);
+    await page.waitForSelector(`#sign-in-error${MISSING} a`);
   });
 }
 

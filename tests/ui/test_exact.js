@@ -43,6 +43,37 @@ async function testValues(page) {
     equal(await contents(page, `${VALUE} .escape`), [String.raw`\xef\xbb\xbf`, String.raw`\x0d`, String.raw`\xc2\x85`,
                                                      String.raw`\xff\xed\xa0\x80`]);
   });
+  await test('an invisible character is marked, but a value with one can be edited, and an emoji stays whole', async () => {
+    const value = 'a\u200bb\u202ec\xadd\xa0e 👩‍💻❤️';
+    await put('invisible', value);
+    await openKey(page, 'invisible');
+    equal(await contents(page, `${VALUE} .escape`), ['\\xe2\\x80\\x8b', '\\xe2\\x80\\xae', '\\xc2\\xad', '\\xc2\\xa0']);
+    await page.click('button:text-is("Edit")');
+    equal(await page.inputValue('dialog textarea').finally(() => page.keyboard.press('Escape')), value);
+    await put('spaced ', '');
+    await page.click('.tree a:has-text("spaced") .escape:text-is("\\\\x20")');
+    await page.waitForSelector('.detail h2 .escape');
+  });
+  await test('a final newline is marked, and is not part of the text as a mark', async () => {
+    for (const [key, value, marks] of [['open', 'a\nb', 0], ['ended', 'a\nb\n', 1]]) {
+      await put(key, value);
+      await openKey(page, key);
+      equal([await page.textContent(VALUE), await page.locator(`${VALUE} .newline`).count()], [value, marks]);
+    }
+  });
+  await test('the search finds a name as it is stored, and as it is shown', async () => {
+    await put('win/C:\\xampp\\php.ini', '');
+    for (const text of ['win/C:\\xampp\\php.ini', 'c:\\XAMPP', 'C:\\x5cxampp']) {
+      await page.fill('#search', text);
+      await page.waitForSelector('.browse [role=status]:has-text("1 match in")').finally(() => page.fill('#search', ''));
+    }
+  });
+  await test('a download keeps the extension of its key', async () => {
+    const revision = await write('c.yaml', 'a: 1');
+    await openKey(page, 'c.yaml');
+    const [download] = await Promise.all([page.waitForEvent('download'), page.click('button:text-is("Download")')]);
+    equal(download.suggestedFilename(), `c-${revision}.yaml`);
+  });
   await test('a name has the escapes of pawlctl', async () => {
     await put('name\r\n\\x0d é', 'v');
     await page.click('.tree a:has-text("name")');
@@ -82,13 +113,20 @@ async function testValues(page) {
     const time = await page.getAttribute('.history time', 'title');
     check(time, /-0[23]:30$/.test(time) && ctl('history json --limit 1').includes(time), 'the time that pawlctl prints');
   });
-  await test('only a history that lacks a beginning mentions the compaction', async () => {
+  await test('the history of a key that was created again mentions the compaction, and keeps its kind of comparison', async () => {
+    equal(await page.locator('text=compacted').count(), 0);
+    await page.selectOption('#base', 'now');
     await put('gone', '');
     await call('kv/deleterange', {key: encode('gone')});
-    await call('kv/compaction', {revision: await write('whole', '')});
-    await openKey(page, 'whole');
-    await page.waitForSelector('.history li');
-    equal(await page.locator('text=compacted').count(), 0);
+    await withHeld(page, 'kv/range', () => true, async () => { // the page must not see the deletion itself
+      await page.waitForRequest(request => request.postDataJSON()?.key === encode('json'));
+      await call('kv/deleterange', {key: encode('json')});
+      await call('kv/compaction', {revision: await write('whole', '')});
+    });
+    await page.waitForSelector('.history', {state: 'detached'});
+    await put('json', 'again');
+    await page.waitForSelector('.history + .hint:has-text("older changes may be missing")');
+    equal(await page.inputValue('#base'), 'now');
     await goTo(page, '#/keys/gone');
     await page.waitForSelector('.hint:has-text("Key not found"):has-text("compacted")');
   });
@@ -140,13 +178,22 @@ async function testDifferences(page) {
     }
   });
   await test('a difference that is too long says what it leaves out', async () => {
-    for (const from of [lines(6000), lines(9).map(line => line.padStart(90000, 'x'))]) {
+    for (const from of [lines(6000), lines(4500).map(line => line.padStart(110, 'x'))]) {
       const wanted = await openChange(from.join(''), 'other\n'), shown = await contents(page, 'del, ins');
       equal(shown, wanted.slice(0, shown.length));
       await page.waitForSelector(`.note:has-text("leaves out ${(wanted.length - shown.length).toLocaleString('en')} more")`);
     }
-    await openChange('x'.repeat(150000), `${'x'.repeat(150000)}y`);
-    await countIs(page, '.skipped:has-text("last 50 kB of this line")', 2);
+  });
+  await test('a long line is reduced to its changed parts, which have its number', async () => {
+    const items = numbers(20000).map(i => `item${i}`);
+    await openChange(`first\n${items}\nlast\n`, `first\n${items.with(15000, 'a,b').with(19000, 'c')}\nlast\n`);
+    equal(await page.locator('del, ins').evaluateAll(rows => rows.map(row => `${row.dataset.old ?? row.dataset.new}${row.textContent}`)),
+          ['2- item15000,', '2+ a,', '2+ b,', '2- item19000,', '2+ c,']);
+    equal(await page.locator('.skipped:has-text("No newline")').count(), 0);
+    await openChange('я'.repeat(150000), `${'я'.repeat(150000)}y`);
+    equal(await contents(page, 'del, ins'), ['+ y']);
+    await openChange(`${items}`, `${items},${items}`); // this has too many edits
+    equal((await contents(page, 'del, ins')).slice(0, 3), ['- item19999', '+ item19999,', '+ item0,']);
   });
 }
 
@@ -185,6 +232,17 @@ async function testTree(page) {
     await countIs(page, '.browse a:visible', 200);
     await keepsPosition('wide/1150');
     await page.fill('#search', '');
+    for (const selector of ['.tree [aria-current]', '#search']) {
+      const {y} = await page.locator(selector).boundingBox();
+      check([selector, y], y > 0 && y < page.viewportSize().height, 'on the screen');
+    }
+  });
+  await test('a failed poll keeps the tree and its position', async () => {
+    const before = await position();
+    await page.route('**/kv/range', route => route.abort());
+    await page.waitForSelector('.tree .failure').finally(() => page.unrouteAll({behavior: 'wait'}));
+    await page.waitForSelector('.tree .failure', {state: 'detached'});
+    equal(await position(), before);
   });
   await test('the title names the key', async () => check(await page.title(), (await page.title()).startsWith('wide/1150 – Keys')));
 }
@@ -220,6 +278,14 @@ async function testLeases(page) {
     page.off('request', note);
     equal([...asked].sort((a, b) => a - b), numbers(50).map(i => String(51 + i)));
   });
+  await test('a failed poll keeps the list', async () => {
+    await page.route('**/lease/leases', route => route.abort());
+    await page.waitForSelector('.failure ~ .list .remaining').finally(() => page.unrouteAll({behavior: 'wait'}));
+  });
+  await test('the decimal ID of a lease finds it', async () => {
+    await page.fill('#filter', ID);
+    await page.waitForSelector(`tbody tr:only-child:has-text("${id}")`);
+  });
   await test('the name of a key finds its lease, and nothing is denied before the search', async () => {
     await withHeld(page, 'kv/range', () => true, async () => {
       await page.fill('#filter', 'KER/21');
@@ -242,6 +308,15 @@ async function testSemaphore(page) {
     await page.click('button:text-is("Show more (10 left)")');
     await countIs(page, '.queue button', 60);
     equal(await texts(page.locator('.queue a')), owners());
+  });
+  await test('the filter prefers the client that it names, and finds a waiter by its owner', async () => {
+    for (const [i, owner] of ['worker-10, pid 7', 'worker-1, pid 7000', 'latecomer'].entries()) {
+      await call('pawl/lock/acquire', {name: encode('two'), value: encode(owner), lease: String(100 + i), permits: 2, queue_only: true});
+    }
+    await page.fill('#filter', 'worker-1');
+    await page.waitForSelector('[data-lock=two] .holder a:text-is("worker-1, pid 7000")');
+    await page.fill('#filter', 'latec');
+    await page.waitForSelector('[data-lock=two]:has-text("latecomer is waiting"):not(:has(.danger))');
   });
   await test('the filter finds a late holder, and the Break dialog names it', async () => {
     await page.fill('#filter', 'host-57.');

@@ -1,12 +1,12 @@
 // test_faults.js - what the web UI shows is current, or it says that it is not: with many tabs, over a
-// slow link, and after a hang, a partition, a compaction, a restore or a new login.
+// slow link, and after a hang, a partition, a compaction or a restore.
 //
 // CLUSTER is a directory of scripts/cluster.bash with n1, n2 and n3, which run with --ui-write.
 'use strict';
 const fs = require('fs');
 const http = require('http');
-const {addresses, allowHost, beginEdit, call, check, ctl, directory, encode, equal, forMembers, goTo, killMember, put, restore,
-       runTests, shows, signIn, startWith, test, texts, untilAllServe, untilTrue, urlOf, withHeld} = require('./suite.js');
+const {addresses, beginEdit, call, check, ctl, directory, encode, equal, forMembers, goTo, killMember, put, restore,
+       runTests, shows, signIn, sleep, startWith, test, texts, untilAllServe, untilTrue, urlOf, whilePaused, withHeld} = require('./suite.js');
 
 const revisions = async page => (await texts(page.locator('.history summary strong'))).map(text => text.split(' ')[1]);
 
@@ -75,16 +75,52 @@ async function withAllViews(openTab, mark, run) {
   }
 }
 
-// A tab can fail over only after it has read the member list.
 const areHealthy = tabs => Promise.all(tabs.map(tab => tab.waitForSelector('#summary:text-is("Healthy")')));
 
+const areMarkedOld = tabs => Promise.all(tabs.map(async tab => {
+  await tab.waitForSelector('#unchecked:visible');
+  await tab.waitForSelector(`.problem a[href="${urlOf(new URL(tab.url()).hash.slice(2), addresses[1])}"]`);
+}));
+
+async function testOverdue(page) {
+  const isMarked = () => page.isVisible('#unchecked');
+  await page.goto(urlOf('keys'));
+  await test('a read is overdue before its timeout, and the page recovers by itself', async () => {
+    await areHealthy([page]);
+    await withHeld(page, 'cluster/member/list', () => true, async () => {
+      await page.waitForRequest('**/member/list');
+      await page.waitForSelector('.problem.warn:has-text("slow to complete a read") a');
+      equal([await isMarked(), await page.textContent('#summary')], [true, 'Waiting']);
+    });
+    await areHealthy([page]);
+    equal(await isMarked(), false);
+  });
+  await test('a link that is always slow is not called overdue', async () => {
+    await page.route('**/member/list', route => sleep(1000).then(() => route.continue()).catch(() => {}));
+    await page.reload();
+    for (let i = 0; i < 2; i++) {
+      await page.waitForResponse('**/member/list');
+    }
+    await areHealthy([page]);
+    await page.evaluate(() => new MutationObserver(() => { window.wasMarked ||= !document.getElementById('unchecked').hidden; })
+      .observe(document.getElementById('unchecked'), {attributes: true}));
+    for (let i = 0; i < 2; i++) {
+      await page.waitForResponse('**/member/list');
+    }
+    equal(await page.evaluate(() => Boolean(window.wasMarked)), false);
+  });
+  await page.close();
+}
+
 async function testAllViews(openTab) {
-  await test('every view leaves a member that hangs', () => withAllViews(openTab, 'a', async (allShow, tabs) => {
-    await allShow(selectorsOf('a'));
-    await areHealthy(tabs);
-    killMember('n1', 'SIGSTOP');
-    await markAllViews('b').then(allShow).finally(() => killMember('n1', 'SIGCONT'));
-  }));
+  await test('every view is marked as old while its member hangs, and recovers with it', () =>
+    withAllViews(openTab, 'a', async (allShow, tabs) => {
+      await allShow(selectorsOf('a'));
+      await areHealthy(tabs);
+      await whilePaused('n1', () => areMarkedOld(tabs).then(() => markAllViews('b')));
+      await allShow(selectorsOf('b'));
+      await Promise.all(tabs.map(tab => tab.waitForSelector('#unchecked', {state: 'hidden'})));
+    }));
   await untilAllServe();
   await test('a hidden tab sends nothing, and is current when it is shown again', () =>
     withAllViews(openTab, 'c', async (allShow, tabs) => {
@@ -118,10 +154,8 @@ async function testPartition(openTab) {
   };
 
   await cutOff(['n1']);
-  await test('every view leaves a member that is cut off', () => withAllViews(openTab, 'g', async (allShow, tabs) => {
-    await allShow(selectorsOf('g'));
-    await tabs[0].waitForSelector('#summary:text-is("Needs attention")');
-  }));
+  await test('every view of a member that is cut off links to the others', () =>
+    withAllViews(openTab, 'g', (allShow, tabs) => areMarkedOld(tabs)));
   await test('a tab that is shown again does not repeat an old verdict on a fault', async () => {
     const page = await openTab();
     await page.goto(urlOf('cluster', addresses[1]));
@@ -129,9 +163,8 @@ async function testPartition(openTab) {
     await isConnectingWhenShown(page).finally(() => page.close());
   });
   await cutOff(['n1', 'n3']); // n1 reports a wrong secret for n2, and no response for n3
-  await test('if the browser reaches only that member, the page claims only what the member knows', async () => {
+  await test('the page claims only what its member knows', async () => {
     const page = await openTab();
-    await page.route(url => url.host !== addresses[0], route => route.abort());
     await page.goto(urlOf('cluster'));
     await page.waitForSelector('.verdict.bad:has-text("no quorum on n1"):has-text("responding to n1")');
     await page.waitForSelector('.problem:has-text("may still have a quorum")');
@@ -300,137 +333,56 @@ async function testDialogs(page) {
     await page.keyboard.press('Escape');
     equal(wasSubmitted, false);
   });
-  await test('an edit survives a new member, and the page reloads afterwards', async () => {
-    await beginEdit(page, 'app/config', 'draft');
-    await page.route('**/member/list', async route => {
-      const json = await call('cluster/member/list', {});
-      json.members[2].clientURLs.push('http://127.0.0.1:1');
-      await route.fulfill({json}).catch(() => {}); // the page may have reloaded
-    });
-    for (let i = 0; i < 3; i++) {
-      await page.waitForResponse('**/member/list');
-    }
-    equal(await page.inputValue('dialog textarea', {timeout: 5000}), 'draft');
-    await Promise.all([page.waitForEvent('load'), save(page)]);
-    await page.unrouteAll({behavior: 'wait'});
-    await page.reload();
-    await shows(page, 'draft');
-  });
-  await test('after a failover, only a write with an unknown outcome may have been applied', async () => {
-    await put('guarded/key', 'old');
-    await call('pawl/guard/add', {prefix: encode('guarded/'), lock: encode('writer')});
-    await beginEdit(page, 'guarded/key', 'new');
-    await areHealthy([page]);
-    await page.route(url => url.host === addresses[0], route => route.abort());
-    await page.waitForResponse(response => response.url().endsWith('/kv/range') && !response.url().includes(addresses[0]));
-    await save(page);
-    await page.waitForSelector('dialog .failure:text-matches("^pawl: .*guarded")');
-    await page.route('**/kv/txn', route => route.abort());
-    await save(page);
-    await page.waitForSelector('dialog .failure:has-text("may have been applied")');
-  });
-  await page.unrouteAll({behavior: 'wait'});
 }
 
 async function listen(server) {
   await new Promise(resolve => server.listen(0, '127.0.0.1', resolve));
-  const address = `127.0.0.1:${server.address().port}`;
-  allowHost(address);
-  return address;
+  return `127.0.0.1:${server.address().port}`;
 }
-
-// Returns the address of a proxy for n1 that requires the password ann:secret, and passes all headers on.
-function startProxy() {
-  return listen(http.createServer((request, response) => {
-    if (request.headers.authorization !== `Basic ${encode('ann:secret')}`) {
-      response.writeHead(401, {'WWW-Authenticate': 'Basic realm="internal"'}).end();
-      return;
-    }
-    const {method, headers, url} = request;
-    request.pipe(http.request(`http://${addresses[0]}${url}`, {method, headers}, answer =>
-      answer.pipe(response.writeHead(answer.statusCode, answer.headers))).on('error', () => response.destroy()));
-  }));
-}
-
-// Records each error that the view shows, however briefly, in window.failures.
-const recordFailures = page => page.evaluate(() => {
-  window.failures = [];
-  const view = document.getElementById('view');
-  new MutationObserver(() => window.failures.push(...[...view.querySelectorAll('.failure')].map(p => p.textContent)))
-    .observe(view, {childList: true, subtree: true});
-});
 
 async function testLogins(openPage) {
   const page = await openPage();
-  await test('an edit survives a login', async () => {
-    await page.goto(urlOf('keys'));
-    await beginEdit(page, 'app/config', 'typed');
+  await test('enabling authentication leads to the form, and back to the same key', async () => {
+    await page.goto(urlOf('keys/app/config'));
+    await shows(page, 'kept');
     ['user add root:root', 'user add app:app', 'role add app', 'role grant-permission app read --prefix app/',
      'user grant-role app app', 'auth enable'].forEach(words => ctl(words));
-    await signIn(page, 'root', 'root');
-    await save(page);
-    await shows(page, 'typed');
-  });
-  await test('another user sees no error, and inherits neither keys nor a write from the previous one', async () => {
-    await page.waitForSelector('.tree >> text="other"');
-    await beginEdit(page, 'app/config', 'private');
-    let writes = 0;
-    await page.route('**/kv/txn', route => { // the password changes while the draft is on its way
-      if (++writes === 1) {
-        ctl('--user root:root user passwd root', 'new\nnew\n');
-      }
-      return route.continue();
-    });
-    await save(page);
     await page.waitForSelector('#sign-in:visible');
-    await recordFailures(page);
+    equal(await page.innerHTML('#view'), '');
     await signIn(page, 'app', 'app');
-    await page.waitForSelector('#view:visible');
-    equal(await page.locator('dialog, .tree a:text-is("other")').count(), 0);
-    await page.waitForSelector('.tree summary:has-text("app/")');
-    equal(await page.evaluate(() => window.failures), []);
-    equal(writes, 1);
+    await shows(page, 'kept');
   });
-  await test('the web UI works behind a proxy that asks for a password', async () => {
-    const proxy = await startProxy(), behind = await openPage({httpCredentials: {username: 'ann', password: 'secret'}});
-    await behind.goto(urlOf('keys/app/config', proxy));
-    await signIn(behind, 'app', 'app');
-    await shows(behind, 'typed');
-    await behind.close();
-  });
-  await test('without TLS, a tab whose member has failed names the other members, and resumes with its own', async () => {
+  await test('a tab whose member has failed links to the other members, and resumes with its own', async () => {
     killMember('n1');
-    await page.waitForSelector(`.problem:has-text("http://${addresses[1]}/ui/")`);
+    await page.waitForSelector(`.problem a:text-is("http://${addresses[1]}")`);
     await goTo(page, '#/cluster');
-    await page.waitForSelector('.verdict:has-text("This member is unreachable")');
-    ctl('--user root:new put app/config later');
+    await page.waitForSelector('.verdict:has-text("cannot read from its member")');
+    ctl('--user root:root put app/config later');
     forMembers('member_restart', ['n1']);
     await goTo(page, '#/keys/app/config');
     await shows(page, 'later');
   });
   await page.close();
-  await test('another program at an advertised URL gets neither the password nor the token', async () => {
+  await test('another program at an advertised URL gets no request', async () => {
     const received = [], fresh = await openPage();
     const other = await listen(http.createServer((request, response) => { // it allows all origins, as etcd does
-      if (request.method === 'POST' && (request.headers.authorization || request.url.endsWith('/authenticate'))) {
-        received.push(request.url);
-      }
+      received.push(request.url);
       response.writeHead(request.method === 'OPTIONS' ? 200 : 404,
         {'Access-Control-Allow-Origin': '*', 'Access-Control-Allow-Headers': 'content-type, authorization'}).end();
     }));
     killMember('n1');
     startWith('n1', `--advertise-client-urls=http://${addresses[0]},http://${other}`);
-    await untilTrue('n1 advertises the URL', () => fetch(`http://${addresses[0]}/ui/`).then(
-      ({headers}) => headers.get('content-security-policy')?.includes(other), () => false));
+    await untilTrue('n1 advertises the URL', () =>
+      fetch(`http://${addresses[0]}/ui/flags.js`).then(response => response.text()).then(text => text.includes(other), () => false));
     await fresh.goto(urlOf('keys/app/config'));
     await fresh.waitForSelector('#sign-in:visible');
     await fresh.route(`http://${addresses[0]}/v3/auth/authenticate`, route => route.abort(), {times: 1});
     await signIn(fresh, 'app', 'app');
-    await fresh.waitForSelector(`#sign-in-error:has-text("http://${addresses[1]}/ui/")`);
+    await fresh.waitForSelector(`#sign-in-error a:text-is("http://${addresses[1]}")`);
     await signIn(fresh, 'app', 'app');
     await shows(fresh, 'later');
     killMember('n1');
-    await fresh.waitForSelector('.problem:has-text("Without TLS")');
+    await fresh.waitForSelector('.problem:has-text("cannot connect")');
     equal(received, []);
   });
 }
@@ -440,6 +392,7 @@ runTests(async (openPage, openWindow) => {
   const openTab = await openWindow();
   await testTabs(openTab);
   await testOwnWrite(openTab);
+  await testOverdue(await openTab());
   await testAllViews(openTab);
   await testPartition(openTab);
   const page = await openTab();

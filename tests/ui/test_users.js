@@ -3,6 +3,7 @@
 // CLUSTER and PAWL_CERTS are directories of scripts/cluster.bash; pawlctl is root.
 'use strict';
 const {execFileSync} = require('child_process');
+const {countPrompts, freePort, withNginx} = require('./nginx.js');
 const {addresses, check, ctl, equal, forMembers, goTo, killMember, runTests, shows, signIn, test, texts, untilTrue, withHeld} =
   require('./suite.js');
 
@@ -29,13 +30,13 @@ async function testLogin(page) {
   });
   await test('a wrong password is rejected', async () => {
     await signIn(page, 'app', 'wrong');
-    await page.waitForSelector('[role=alert]:has-text("invalid user ID or password")');
+    await page.waitForSelector('[role=alert]:has-text("The user name or the password is wrong.")');
   });
   await test('root sees all members', async () => {
     await signIn(page, 'root', 'root');
     await untilTrue('three members respond', async () =>
       await page.locator('.leader, .follower').count() === 3);
-    equal(await page.locator('#sign-in:visible, .problem').count(), 0);
+    await page.waitForSelector('#sign-in:visible, .problem', {state: 'detached'});
   });
   await test('root sees all keys', async () => {
     await goTo(page, '#/keys');
@@ -105,11 +106,13 @@ async function testNewToken(page) {
     await page.waitForSelector('.value:has-text("blue")');
     equal(await page.locator('#sign-in:visible').count(), 0);
   });
-  await test('after a change of the password, the web UI asks again and continues', async () => {
+  await test('after a change of the password, the web UI asks again', async () => {
     ctl('user passwd app', 'new\nnew\n');
-    await page.waitForSelector('#sign-in:visible:has-text("password of app has changed")');
+    await page.waitForSelector('#sign-in:visible:has-text("Your password has changed")');
     equal(await page.isVisible('#sign-in-cancel'), false);
     await signIn(page, 'app', 'new');
+    await page.waitForSelector('#view:visible');
+    await goTo(page, '#/keys/%2Fapp/config');
     await page.waitForSelector('.value:has-text("blue")');
     ctl('put /app/config green');
     await page.waitForSelector('.value:has-text("green")');
@@ -131,7 +134,6 @@ async function testCertificate(page) {
     await goTo(page, '#/cluster');
     await untilTrue('three members with stats', async () =>
       await page.locator('.members [data-label=Requests]:has-text("/s")').count() === 3);
-    equal(await texts(page.locator('.problem')), []);
     await page.waitForSelector('#summary:text-is("Healthy")');
   });
   await test('the user of a certificate can sign in as another one, or cancel that', async () => {
@@ -148,17 +150,17 @@ async function testCertificate(page) {
     await page.click('#sign-out');
     await page.waitForSelector('.tree summary:has-text("/ 2 keys")');
     equal(await page.locator('#sign-in:visible, .tree a:text-is("other")').count(), 0);
-    equal(await page.textContent('#sign-out'), 'app · Switch user');
+    await page.waitForSelector('#sign-out:text-is("app · Switch user")');
   });
 }
 
 async function testRestart(page) {
-  await test('a certificate that all members get outlasts a restart of the member', async () => {
+  await test('the user of a certificate outlasts a restart of the member', async () => {
     await page.goto(`https://${addresses[0]}/ui/#/keys/%2Fapp/config`);
     await shows(page, 'green');
     await page.waitForSelector('#summary:text-is("Healthy")');
     forMembers('member_stop', ['n1']);
-    await page.waitForSelector(`.problem:has-text("your certificate"):has-text("https://${addresses[1]}/ui/")`)
+    await page.waitForSelector(`.problem:has-text("your certificate") a:text-is("https://${addresses[1]}")`)
       .finally(() => forMembers('member_restart', ['n1']));
     await page.waitForSelector('#summary:text-is("Healthy")');
     await page.waitForSelector('.detail .failure', {state: 'detached'});
@@ -167,28 +169,48 @@ async function testRestart(page) {
   await page.close();
 }
 
-async function testFailover(page) {
-  await test('with TLS, a page logs in on another member if its own cannot serve the login', async () => {
-    await page.route(`https://${addresses[0]}/v3/auth/authenticate`, route => route.abort(), {times: 1});
+async function testProxy(page) {
+  const proxy = `127.0.0.1:${freePort()}`, prompts = await countPrompts(page);
+  await test('behind nginx with a password and a client certificate, the page is that of the certificate’s user', () =>
+    withNginx(proxy, `listen ${proxy} ssl;
+      ssl_certificate ${certificates}/server.crt; ssl_certificate_key ${certificates}/server.key;
+      proxy_ssl_certificate ${certificates}/app.crt; proxy_ssl_certificate_key ${certificates}/app.key;
+      location / { proxy_pass https://${addresses[0]}; proxy_set_header Host $http_host; }`, async () => {
+      await page.goto(`https://${proxy}/ui/#/keys/%2Fapp/config`);
+      await shows(page, 'green');
+      await page.waitForSelector('#sign-out:text-is("app · Switch user")');
+      equal(prompts.count, 1);
+    }));
+  await page.close();
+}
+
+async function testLateUser(page) {
+  await test('the user of a certificate appears when authentication is enabled', async () => {
+    ctl('auth disable');
     await page.goto(`https://${addresses[0]}/ui/#/keys/%2Fapp/config`);
-    await signIn(page, 'root', 'root');
-    await page.waitForSelector('.value:has-text("green")');
+    await page.waitForSelector('.tree >> text="other"');
+    await page.waitForResponse('**/member/list');
+    const hadButton = await page.isVisible('#sign-out');
+    ctl('auth enable');
+    equal(hadButton, false);
+    await page.waitForSelector('.tree summary:has-text("/ 2 keys")');
+    await page.waitForSelector('#sign-out:text-is("app · Switch user")');
   });
-  await test('with TLS, a page keeps its login if its member fails', async () => {
-    await page.reload();
-    await signIn(page, 'root', 'root');
-    await page.waitForSelector('.value:has-text("green")');
+  await test('deleting that user clears the page', async () => {
+    ctl('user delete app');
+    await page.waitForSelector('#sign-in:visible:has-text("does not name a user")');
+    equal(`${page.url()} ${await page.content()}`.match(/green|config/g), null);
+  });
+  await page.close();
+}
+
+async function testFailure(page) {
+  await test('with TLS too, a password goes only to the member of the page', async () => {
+    await page.goto(`https://${addresses[0]}/`);
+    await page.waitForSelector('#sign-in:visible');
     killMember('n1');
-    ctl('put /app/config red');
-    await page.waitForSelector('.value:has-text("red")');
-  });
-  await test('after a failover, a login without a quorum names the missing members', async () => {
-    killMember('n2');
-    await page.waitForSelector('#summary:text-is("Member has no quorum")');
-    await page.click('#sign-out');
     await signIn(page, 'root', 'root');
-    const text = await page.textContent('#sign-in-error:not(:empty)');
-    check(text, [`${addresses[2]} has no quorum`, 'n1 (', 'n2 ('].every(part => text.includes(part)), 'the missing members');
+    await page.waitForSelector(`#sign-in-error:has-text("cannot connect") a:text-is("https://${addresses[1]}")`);
   });
 }
 
@@ -206,6 +228,8 @@ runTests(async openPage => {
   await testUser(page);
   await testNewToken(page);
   await testCertificate(await openPage(withCertificateOf('app')));
-  await testRestart(await openPage(withCertificateOf('app', addresses.length)));
-  await testFailover(await openPage(withCertificateOf('visitor', addresses.length)));
+  await testRestart(await openPage(withCertificateOf('app')));
+  await testProxy(await openPage({ignoreHTTPSErrors: true}));
+  await testLateUser(await openPage(withCertificateOf('app')));
+  await testFailure(await openPage(withCertificateOf('visitor', addresses.length)));
 });

@@ -97,7 +97,7 @@ async function testCluster(page) {
       await page.locator('.leader, .follower').count() === 3);
     equal(await texts(page.locator('.members tbody th')), ['n1', 'n2', 'n3']);
     equal(await page.locator('.leader').count(), 1);
-    equal(await page.locator('.problem').count(), 0);
+    await countIs(page, '.problem', 0);
   });
   await test('the first screen says that the cluster is healthy, and shows its links', async () => {
     await page.waitForSelector('.verdict:has-text("is healthy"):has-text("tolerate the failure of 1 voting member")');
@@ -231,8 +231,13 @@ async function testKeys(page) {
       await page.keyboard.press('Enter');
       await page.waitForSelector(`.detail h2:text-is("${key}")`);
       equal(await focused(), key);
-      await page.keyboard.press('Tab');
+      await page.keyboard.press('ArrowDown');
     }
+  });
+  await test('Tab leaves a long list after a few stops', async () => {
+    const stops = await page.locator('.tree > ul > li > :is(a, details)').evaluateAll(all =>
+      all.map(entry => entry.querySelector('summary') ?? entry).filter(({tabIndex}) => tabIndex === 0).map(stop => stop.textContent));
+    equal(stops, ['app/ 3 keys', 'other']);
   });
   await test('a key cannot add elements to the page', async () => {
     await put('<img src=x onerror=alert(1)>', '<script>alert(1)</script>');
@@ -295,7 +300,7 @@ async function testWriting(page) {
   });
   await test('a value that is not text cannot be edited', async () => {
     await put('édit', [0xff, 0]);
-    await page.waitForSelector('text=Only plain text');
+    await page.waitForSelector('text=carriage returns or unprintable bytes');
     equal(await texts(page.locator('.value ~ .actions button')), ['Delete']);
   });
   await test('a key is deleted only after a confirmation', async () => {
@@ -320,25 +325,16 @@ async function testWriting(page) {
     await closed();
     equal((await stored()).value, encode([0xff, 0]));
   });
-  await test('a revert to an older revision shows the difference first, and keeps the lease', async () => {
-    const {ID} = await call('lease/grant', {TTL: '600'});
+  await test('a revert to an older revision shows the difference first', async () => {
     const good = await write('a\ngood');
     await write('a\nbad');
-    await write('a\nworse', ID);
+    await write('a\nworse');
     await page.waitForSelector('.value:has-text("worse")');
     await revert(good, 'Revert to this revision');
     equal(await texts(page.locator('dialog del, dialog ins')), ['- worse', '+ good']);
     await press('Revert');
     await closed();
-    const {value, lease} = await stored();
-    await call('lease/revoke', {ID});
-    equal([value, lease], [encode('a\ngood'), ID]);
-  });
-  await test('a key whose lease has ended cannot be restored', async () => {
-    const deletion = page.locator(`.history li:has(strong:text-is("Revision ${(await call('pawl/history/changes', {key})).changes[0].revision}"))`);
-    await deletion.locator('summary').click();
-    await deletion.locator('text=its lease has ended').waitFor();
-    equal(await deletion.locator('button').count(), 0);
+    equal((await stored()).value, encode('a\ngood'));
   });
   await test('a deleted key is restored with its lease, if that still exists', async () => {
     const {ID} = await call('lease/grant', {TTL: '600'});
@@ -393,6 +389,23 @@ async function testLocks(page) {
     await untilTrue('the next holder', async () =>
       await lock.locator('.holder a').innerText() === names[1]);
   });
+  await test('the filter finds a lock by the key or the lease of a holder or a waiter, and survives Back', async () => {
+    for (const {key, lease} of (await call('pawl/lock/inspect', {name: encode('backup')})).keys) {
+      for (const filter of [atob(key), lease, BigInt(lease).toString(16).padStart(16, '0')]) {
+        await page.fill('#filter', 'nothing');
+        await page.waitForSelector('.empty:has-text("No lock matches")');
+        await page.fill('#filter', filter);
+        await page.waitForSelector('[data-lock=backup]');
+      }
+    }
+    await page.waitForSelector('[data-lock=backup] .holder:has-text("is waiting")');
+    await page.fill('#filter', 'back%41é');
+    await goTo(page, '#/guards');
+    await page.waitForSelector('h2:text-is("Guards")');
+    await page.goBack();
+    equal(await page.inputValue('[aria-label="Filter locks"]'), 'back%41é');
+    await page.fill('#filter', '');
+  });
   await test('a lock of pawlctl shows its owner', async () => {
     const holder = spawn(process.env.PAWLCTL, ['--endpoints', addresses[0], 'lock', '--ttl', '600', 'job']);
     await page.waitForSelector(`[data-lock=job] .holder:has-text(", pid ${holder.pid}")`)
@@ -438,7 +451,8 @@ async function testManyLocks(page) {
     await add(0, 1000);
     await goTo(page, '#/locks/shard');
     await page.waitForSelector('.pages:has-text("1–50 of 1,000 locks")');
-    const requests = [], note = request => requests.push(request.url().split('/v3/')[1]);
+    const requests = [], note = request => // a queue of another name is searched for the filter
+      request.postDataJSON().name === encode('backup') || requests.push(request.url().split('/v3/')[1]);
     page.on('request', note);
     await page.click('button:text-is("Next")');
     equal((await names()).slice(0, 2), ['shard-0050', 'shard-0051']);
@@ -508,37 +522,46 @@ async function testAlarm(page) {
 
 async function testNarrow(page) {
   await test('nothing is wider than a phone', async () => {
-    await page.setViewportSize({width: 360, height: 740});
+    await page.setViewportSize({width: 320, height: 740});
     for (const view of ['cluster', 'keys', 'keys/app/config', 'locks', 'leases', 'guards', 'users']) {
       await goTo(page, `#/${view}`);
       await page.waitForSelector(`nav [aria-current][href="#/${view.split('/')[0]}"]`);
       await page.waitForSelector('main :is(tbody tr, .tree li, .value):visible');
-      check(view, await page.evaluate(() =>
-        document.documentElement.scrollWidth <= document.documentElement.clientWidth), 'no overflow');
+      check(view, await page.locator('html, nav').evaluateAll(all =>
+        all.every(({scrollWidth, clientWidth}) => scrollWidth <= clientWidth)), 'no overflow');
     }
     await page.setViewportSize({width: 1200, height: 800});
   });
 }
 
 async function testFailure(page) {
-  await test('the web UI works on when the member that served it is killed', async () => {
+  await test('another member that is killed is shown with its links', async () => {
     await goTo(page, '#/cluster');
-    killMember('n1');
-    await page.waitForSelector('.problem:has-text("n1 is not responding")');
+    killMember('n2');
+    await page.waitForSelector('.problem:has-text("n2 is not responding")');
     await page.waitForSelector('.problem:has-text("cannot tolerate another failure")');
-    await page.waitForSelector('.leader:not([data-member=n1])');
+    await page.waitForSelector('.leader:not([data-member=n2])');
     await page.waitForSelector('.verdict.bad:has-text("needs attention")');
-    await countIs(page, '.link.broken[data-link^=n1]', 2);
+    await countIs(page, '.link.broken[data-link*=n2]', 2);
     await countIs(page, '.link.working', 1);
     await goTo(page, '#/keys/app/config');
     await page.waitForSelector('.value:has-text("new")');
+    await page.waitForSelector('#unchecked', {state: 'hidden'});
   });
-  await test('the verdict says when the quorum is lost, and when no member responds', async () => {
-    await goTo(page, '#/cluster');
-    killMember('n2');
-    await page.waitForSelector('.verdict.bad:has-text("No quorum")');
+  await test('a lost quorum is the first problem, and makes the keys old, but not the stats', async () => {
     killMember('n3');
-    await page.waitForSelector('.verdict.bad:has-text("unreachable")');
+    await page.waitForSelector('.problem:first-child:has-text("quorum") ~ .problem:last-child a');
+    await page.waitForSelector('#unchecked:visible');
+    await goTo(page, '#/cluster');
+    await page.waitForSelector('.verdict.bad:has-text("No quorum")');
+    await page.waitForSelector('#unchecked', {state: 'hidden'});
+  });
+  await test('without its own member, the page knows nothing of the others, and links to them', async () => {
+    killMember('n1');
+    await page.waitForSelector('.verdict.bad:has-text("This page cannot read from its member")');
+    equal(await texts(page.locator('.members .role')), ['no response', 'unknown', 'unknown']);
+    equal(await page.locator('.problem a').evaluateAll(links => links.map(({href}) => href)),
+          addresses.slice(1).map(address => `http://${address}/ui/#/cluster`));
   });
 }
 

@@ -1,7 +1,7 @@
 // access.js - who may write what: shows guarded prefixes, and users with their permissions.
 
 import {readEach} from './api.js';
-import {h} from './dom.js';
+import {h, hint} from './dom.js';
 import {call, user} from './login.js';
 import {showList} from './table.js';
 import {endOf, pathOf, textOf} from './text.js';
@@ -85,16 +85,14 @@ async function readUsers() {
   };
 }
 
-const none = text => h('span', {class: 'hint'}, text);
-
 export const showUsers = (view, path, signal) => showList(view, path, signal, {
   title: 'Users', noun: 'user', read: readUsers, periodMs: PERIOD_MS,
   about: 'Users have the combined permissions of their roles.',
   columns: [
     {name: 'User', cell: ({id}) => [id, id === user && [' ', h('span', {class: 'badge good'}, 'you')]]},
     {name: 'Roles', cell: ({roles}) =>
-      roles.length === 0 ? none('none') : roles.map(role => [h('span', {class: 'badge'}, role), ' '])},
-    {name: 'Permissions', cell: ({permissions}) => permissions.length === 0 ? none('none')
+      roles.length === 0 ? hint('none') : roles.map(role => [h('span', {class: 'badge'}, role), ' '])},
+    {name: 'Permissions', cell: ({permissions}) => permissions.length === 0 ? hint('none')
       : permissions.map(parts => h('p', {}, parts.map((part, i) => i % 2 ? h('code', {}, part) : part)))},
   ],
 });

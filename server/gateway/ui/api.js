@@ -67,7 +67,7 @@ export async function* keysOf(ranges, limit) {
 
 // Converts a key-value pair from the API: the key and the value become bytes (text.js), and
 // revisions become numbers.
-export const pairOf = kv => ({
+const pairOf = kv => ({
   key: atob(kv.key),
   value: atob(kv.value ?? ''),
   created: Number(kv.create_revision ?? 0),
@@ -84,7 +84,7 @@ export async function changes(key, before, limit) {
     compacted: Number(response.compact_revision ?? 0),
     more: response.more ?? false,
     list: (response.changes ?? []).map(({revision, kv, deleted, time, user: by}) =>
-      ({...kv && pairOf(kv), revision: Number(revision), deleted, time: Number(time ?? 0), user: by})),
+      ({...kv && pairOf(kv), key, revision: Number(revision), deleted, time: Number(time ?? 0), user: by})),
   };
 }
 

@@ -1,101 +1,92 @@
 // cluster.js - polls the members, and shows them.
 
 import {h, setClock, timeAgo} from './dom.js';
-import {loadPageAgain, setClientUrls, withFailover} from './failover.js';
 import {drawLinks} from './links.js';
-import {call, hasPassword, loginTime} from './login.js';
-import {repeat} from './poll.js';
+import {call, hasPassword, loginTime, user} from './login.js';
+import {recheck, repeat, reportProgress} from './poll.js';
 import {drawRow, drawTable} from './table.js';
 import {count, idOf, milliseconds, number, size} from './text.js';
 
 const READS_KEPT = 60;
+// Together, these two times bound how long a member can hang before the page says so.
+const PROBE_PAUSE_MS = 500, OVERDUE_MS = 750;
 
-export const cluster = {
-  members: [], // from the API, plus the fields that readStats() adds
-  problems: [], // from the API
-  reporter: undefined, // the ID of the member that has reported the problems
-  isOutdated: false, // the page was hidden, and has not read the stats since
-  readsMs: [], // the durations of the last linearizable reads
-  failure: undefined, // the error of the last linearizable read
-  statsFailure: undefined, // the error with which a running member has withheld the stats
-};
+export let cluster;
 
-// Polls the members and their stats until the page is closed. changed() is called after each
-// response.
-export function readCluster(changed) {
-  const forever = new AbortController().signal;
-  document.addEventListener('visibilitychange', () => {
-    cluster.isOutdated = true;
-    changed();
-  });
-  for (const read of [readMembers, readStats]) { // separately, because readMembers() waits for a quorum
-    repeat(forever, async () => {
-      await read();
-      changed();
-    });
+export function forgetCluster() {
+  cluster = {
+    id: undefined, // a restore changes it
+    members: [], // from the API, plus the fields that applyReports() adds
+    reports: [], problems: [], // from the API
+    reporter: undefined, // the ID of the member that has reported them, which is the page's member
+    checksUser: false, // the user of the certificate has been accepted, with authentication enabled
+    readsMs: [], // the durations of the last linearizable reads
+    isOverdue: false, // the linearizable read in progress is taking unusually long
+    failure: undefined, // the error of the last linearizable read
+    statsFailure: undefined, // the error of the last read of the stats
+  };
+}
+
+// Polls until the signal aborts it. The two reads are separate, because only the first one waits for a quorum.
+export function readCluster(signal) {
+  repeat(signal, () => readMembers(signal).then(() => PROBE_PAUSE_MS));
+  repeat(signal, readStats);
+}
+
+const usualReadMs = () => cluster.readsMs.toSorted((a, b) => a - b)[cluster.readsMs.length >> 1];
+
+// The list comes from a linearizable read, so it also shows whether the views can be current.
+async function readMembers(signal) {
+  const start = performance.now(), hadFailed = cluster.failure !== undefined;
+  const timer = setTimeout(() => {
+    cluster.isOverdue ||= !signal.aborted;
+    reportProgress();
+  }, OVERDUE_MS + 2 * (usualReadMs() ?? 0)); // a link that is always slow raises no alarm
+  const [list, failure] = await call('cluster/member/list', {linearizable: true}).then(value => [value], error => [undefined, error]);
+  clearTimeout(timer);
+  Object.assign(cluster, {failure, isOverdue: false});
+  if (failure) {
+    reportProgress();
+    await call('cluster/member/list').then(setMembers, () => {});
+    return;
+  }
+  if (cluster.members.length > 0 && loginTime < start) { // leave out reads that had to connect or log in
+    cluster.readsMs = [...cluster.readsMs, performance.now() - start].slice(-READS_KEPT);
+  }
+  if (hadFailed || list.header.cluster_id !== (cluster.id ?? list.header.cluster_id)) {
+    recheck();
+  }
+  cluster.id = list.header.cluster_id;
+  setMembers(list);
+  if (user !== undefined && !hasPassword() && !cluster.checksUser) {
+    cluster.checksUser = await call('auth/status').then(({enabled = false}) => enabled, () => false);
   }
 }
 
-// The list comes from a linearizable read, so it also measures the quorum, and makes the web UI leave
-// a member that is cut off from the others.
-async function readMembers() {
-  const start = performance.now();
-  let list;
-  try {
-    list = await withFailover(url => call('cluster/member/list', {linearizable: true}, url));
-    cluster.failure = undefined;
-    if (cluster.members.length > 0 && loginTime < start) { // leave out reads that had to connect or log in
-      cluster.readsMs = [...cluster.readsMs, performance.now() - start].slice(-READS_KEPT);
-    }
-  } catch (failure) {
-    cluster.failure = failure;
-    list = await call('cluster/member/list').catch(() => undefined);
-  }
-  if (list) {
-    setMembers(list.members ?? []);
-  }
-}
-
-let allowedUrls; // the Content-Security-Policy allows only the addresses known at page load
-
-function setMembers(list) {
-  const urls = list.flatMap(m => m.clientURLs ?? []);
-  allowedUrls ??= urls;
-  // The reload would lose an unsaved edit, or a password, so it waits while there is one.
-  if (urls.some(url => !allowedUrls.includes(url)) && !document.querySelector('dialog') && !hasPassword()) {
-    allowedUrls = urls;
-    loadPageAgain();
-  }
-  setClientUrls(urls.filter(url => allowedUrls.includes(url)));
-  cluster.members = list.map(m => // the API omits false fields
+function setMembers({members = []}) {
+  cluster.members = members.map(m => // the API omits false fields
     Object.assign(cluster.members.find(({ID}) => ID === m.ID) ?? {}, {isLearner: false}, m),
   ).sort((a, b) => (a.name ?? '').localeCompare(b.name ?? '', 'en', {numeric: true}));
   applyReports();
 }
 
-let reports = []; // the result of the last readStats()
-
-// Each member has the stats of all, and reports them even without a quorum.
+// Each member has the stats of all, and reports them even without a quorum. If the page's member does
+// not, nothing is known of the others.
 async function readStats() {
   try {
-    const response = await withFailover(url => call('pawl/maintenance/clusterstats', {}, url));
-    reports = response.members ?? [];
-    cluster.problems = response.problems ?? [];
-    cluster.statsFailure = undefined;
-    cluster.reporter = response.header.member_id;
+    const {members: reports = [], problems = [], header} = await call('pawl/maintenance/clusterstats');
+    Object.assign(cluster, {reports, problems, reporter: header.member_id, statsFailure: undefined});
     setClock(Number(reports.find(({id}) => id === cluster.reporter)?.stats?.time_ms ?? Date.now()));
   } catch (failure) {
-    cluster.statsFailure = failure.lacksQuorum || failure.isFromLogin ? failure : undefined;
-    reports = cluster.statsFailure ? [] : cluster.members.map(({ID}) => ({id: ID, failure: failure.message}));
-    cluster.problems = [];
+    const reports = failure.lacksQuorum || failure.isFromLogin ? [] : [{id: cluster.reporter, failure: failure.message}];
+    Object.assign(cluster, {reports, problems: [], statsFailure: failure});
   }
-  cluster.isOutdated = false;
   applyReports();
 }
 
 function applyReports() {
   for (const member of cluster.members) {
-    const report = reports.find(({id}) => id === member.ID);
+    const report = cluster.reports.find(({id}) => id === member.ID);
     member.failure = member.clientURLs ? report?.failure : 'not started yet';
     member.isUp = report !== undefined && !member.failure;
     member.stats = report?.stats;
@@ -161,13 +152,13 @@ export function clusterView() {
 function tiles() {
   const first = leader()?.stats ? leader() : newest();
   const stat = name => first ? number(first.stats[name] ?? 0) : '–';
-  const reads = cluster.failure ? [] : [...cluster.readsMs].sort((a, b) => a - b);
+  const readMs = cluster.failure ? undefined : usualReadMs();
   const backupTime = Math.max(...cluster.members.map(m => Number(m.stats?.backup_time ?? 0)));
   const isBackupLate = cluster.problems.some(({check, severity}) => check === 'backup' && severity === 'WARNING');
   return [
     ['Keys', stat('keys'), first && `at revision ${first.stats.header.revision}`],
     ['Changes', rateText(first?.entryRate), 'Raft entries applied'],
-    ['Read latency', reads.length > 0 ? milliseconds(reads[reads.length >> 1]) : '–', 'from this browser'],
+    ['Read latency', readMs === undefined ? '–' : milliseconds(readMs), 'from this browser'],
     ['Locks held', stat('locks_held'), first && `${stat('locks_waiting')} waiting`],
     ['Leases', stat('leases'), 'active'],
     ['Last backup', h('span', {class: isBackupLate && 'late'}, backupTime > 0 ? timeAgo(backupTime) : first ? 'None' : '–'),

@@ -6,9 +6,6 @@ export const EDITS_MAX = 2000;
 
 /** @typedef {{sign: ' ' | '-' | '+', line: string}} Row  a line includes its newline, if it has one */
 
-/** @param {string} value */
-const split = value => value.match(/[^\n]*\n|[^\n]+/g) ?? [];
-
 /**
  * Marks the lines that a and b have in common. Returns false if that needs too many edits.
  * @param {Int32Array} a  equal lines have equal numbers
@@ -53,13 +50,12 @@ function markCommon(a, b, isCommonA, isCommonB) {
 }
 
 /**
- * Returns all lines of both values. isReplaced says that some of the changed ones may be equal.
- * @param {string} from
- * @param {string} to
+ * Returns the rows for the lines of two values. isReplaced says that some of the changed ones may be equal.
+ * @param {string[]} a
+ * @param {string[]} b
  * @returns {{rows: Row[], isReplaced: boolean}}
  */
-export function compare(from, to) {
-  const a = split(from), b = split(to);
+export function compare(a, b) {
   /** @type {Map<string, number>} */
   const numbers = new Map();
   /** @param {string} line */

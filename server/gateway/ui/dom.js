@@ -1,6 +1,6 @@
 // dom.js - builds elements, and updates a part of the page to a new description.
 
-import {ago, timeOf} from './text.js';
+import {ago, textOf, timeOf} from './text.js';
 
 const SVG = new Set(['svg', 'g', 'title', 'path', 'line', 'rect', 'text', 'circle']);
 const HANDLERS = ['onclick', 'oninput', 'onchange', 'ontoggle'];
@@ -24,6 +24,14 @@ export function h(name, properties = {}, ...children) {
 
 const flatten = children =>
   children.flat(Infinity).filter(child => child !== undefined && child !== null && child !== false);
+
+export const hint = (...children) => h('span', {class: 'hint'}, children);
+
+// An escape has its own style, so that it differs from the same characters in a value.
+export const drawEscape = text => h('span', {class: 'escape'}, text);
+
+export const drawName = bytes =>
+  textOf(bytes).split(/((?:\\x[0-9a-f]{2})+)/).map((text, i) => i % 2 ? drawEscape(text) : text).filter(Boolean);
 
 // The age of an event is measured by the clock of a member, because the clock of the browser
 // may be wrong.

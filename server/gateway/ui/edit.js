@@ -1,168 +1,207 @@
 // edit.js - with --ui-write: dialogs that create, edit, revert and delete a key, or break a lock.
 
-import {pairOf} from './api.js';
+import {changes} from './api.js';
 import {drawDifference, exists} from './diff.js';
-import {h, update} from './dom.js';
+import {h, hint, update} from './dom.js';
 import {mayWrite} from './flags.js';
 import {call} from './login.js';
 import {refresh} from './poll.js';
-import {bytesOf, pathOf, plainTextOf, textOf} from './text.js';
+import {bytesOf, leaseIdOf, pathOf, plainTextOf, textOf} from './text.js';
+
+const leaseOf = version => exists(version) ? version.lease : '0';
+
+// The key of a holder, a waiter or a candidate is NAME/<its own lease in hex>. It belongs to its client.
+const isLockKey = version => leaseOf(version) !== '0' && version.key.endsWith(`/${BigInt(version.lease).toString(16)}`);
+
+const isSame = (a, b) => exists(a) ? exists(b) && a.value === b.value && a.lease === b.lease : !exists(b);
+
+const actions = (...children) => h('p', {class: 'actions'}, children);
 
 export const createButton = () => mayWrite && h('button', {class: 'primary', onclick: create}, 'New key');
 
-// Only plain text can be edited, because a text field would change other bytes, even a
-// carriage return.
-export const changeButtons = pair => mayWrite && h('p', {class: 'actions'},
-  plainTextOf(pair.value) !== undefined ? h('button', {onclick: () => edit(pair)}, 'Edit')
-    : h('span', {class: 'hint'}, 'Only plain text can be edited here.'),
-  h('button', {class: 'danger', onclick: () => remove(pair)}, 'Delete'));
+export const changeButtons = pair => mayWrite && (isLockKey(pair)
+  ? actions(hint('This key belongs to ', h('a', {href: `#/locks/${pathOf(pair.key)}`}, 'a lock or an election'),
+                 ', so it cannot be changed here.'))
+  : actions(plainTextOf(pair.value) !== undefined ? h('button', {onclick: () => edit(pair)}, 'Edit')
+    : hint('This value cannot be edited here, because a text field would change its carriage returns or unprintable bytes.'),
+  h('button', {class: 'danger', onclick: () => remove(pair)}, 'Delete')));
 
-// As with `pawlctl revert`, a key keeps its lease, and a deleted key gets its old lease, which must
-// still exist. `now` is the newest version of the key, and `target` is the version to go back to.
-export const leaseToRestore = (now, target) =>
-  mayWrite && !exists(now) && exists(target) && target.lease !== '0' ? target.lease : undefined;
+// `now` is the newest version of the key, and `target` is the version to go back to. As with `pawlctl revert`,
+// the key gets the value and the lease of the target.
+const mayRevert = (now, target) => mayWrite && exists(target) && !isSame(now, target) && !isLockKey(now) && !isLockKey(target);
 
-// liveLeases says, for each leaseToRestore() that has been looked up, whether it still exists.
-export function revertButton(name, now, target, liveLeases) {
-  const lease = leaseToRestore(now, target), isPossible = lease === undefined || liveLeases[lease];
-  return mayWrite && exists(target) && !(exists(now) && now.value === target.value) && isPossible !== undefined &&
-    h('p', {class: 'actions'}, isPossible ? h('button', {onclick: () => revert(now, target)}, name)
-      : h('span', {class: 'hint'}, 'The key cannot be restored, because its lease has ended.'));
-}
+// The button has a key, so that one with the focus never gets another meaning.
+export const revertButton = (name, now, target) =>
+  mayRevert(now, target) && actions(h('button', {key: name, onclick: () => revert(now, target)}, name));
 
 // `owner` describes the client that has the lock key.
 export const breakButton = (name, lockKey, owner) => mayWrite &&
   h('button', {class: 'danger small', onclick: () => breakLock(name, lockKey, owner)}, 'Break');
 
-// INVALID_ARGUMENT, NOT_FOUND, PERMISSION_DENIED, RESOURCE_EXHAUSTED and FAILED_PRECONDITION.
-const REJECTION_CODES = [3, 5, 7, 8, 9];
+// ---- writes ----------------------------------------------------------------
 
-// A browser hides the outcome if the response comes from another origin, as it does after a failover.
-// The code then decides; see docs/reference/errors.md.
-const isNotApplied = ({outcome, code, name}) => outcome ? outcome === 'not-applied'
-  : REJECTION_CODES.includes(code) && name !== 'RESPONSE_DROPPED';
+// An error of a dialog may have these fields:
+//   attempt   what was sent, if the outcome is unknown
+//   isFinal   another attempt cannot succeed
+//   conflict  {base, now}: the version that the user saw, and the newest one
+const problem = (message, fields) => Object.assign(new Error(message), fields);
 
-class UnknownOutcome extends Error {}
-
-const send = (path, message) => call(path, message).catch(failure => {
-  throw isNotApplied(failure) ? failure : new UnknownOutcome(failure.message);
+const send = (path, message, attempt = {}) => call(path, message).catch(failure => {
+  throw failure.name === 'LEASE_NOT_FOUND' ? problem(`Lease ${leaseIdOf(attempt.lease)} no longer exists`, {isFinal: true})
+    : failure.outcome === 'not-applied' ? failure : problem(failure.message, {attempt});
 });
 
-// Puts the fields, or deletes the key if there are none. The write is applied only if the key still has
-// the revision that the user saw, where 0 means that it did not exist. Otherwise onConflict() gets the
-// current pair, if there is one.
-async function write({key, revision}, fields, isInDoubt, onConflict) {
-  const {succeeded, responses} = await send('kv/txn', {
-    compare: [{key: btoa(key), target: 'MOD', result: 'EQUAL', mod_revision: String(revision)}],
-    success: [{[fields ? 'request_put' : 'request_delete_range']: {key: btoa(key), ...fields}}],
-    failure: [{request_range: {key: btoa(key)}}],
-  });
-  if (succeeded) {
-    return;
+const newestOf = async key => (await changes(key, 0, 1)).list[0] ?? {key, deleted: true};
+
+// Replaces the version `base` with the version `wanted`, unless the key has changed. A base without a revision
+// stands for any absence. `doubts` are the earlier attempts whose outcome is unknown.
+//
+// The history is read first, because a transaction cannot see that a missing key was put and deleted
+// again. It also keeps the write from being sent to a member that hangs, which could apply it much later.
+async function write(base, wanted, doubts) {
+  const key = btoa(base.key);
+  let now = await newestOf(base.key);
+  if (isSame(now, base) && now.revision === (base.revision ?? now.revision)) {
+    const lease = exists(now) && now.lease === wanted.lease ? {ignore_lease: true} : {lease: wanted.lease};
+    const transaction = {
+      compare: [{key, target: 'MOD', result: 'EQUAL', mod_revision: String(exists(now) ? now.revision : 0)}],
+      success: [exists(wanted) ? {request_put: {key, value: btoa(wanted.value), ...lease}} : {request_delete_range: {key}}],
+    };
+    const isNeeded = !isSame(now, wanted) || doubts.length > 0; // a write makes a late attempt fail
+    if (!isNeeded || (await send('kv/txn', transaction, {...wanted, key})).succeeded) {
+      return;
+    }
+    now = await newestOf(base.key);
   }
-  const [now] = (responses[0].response_range.kvs ?? []).map(pairOf);
-  if (isInDoubt && (now && btoa(now.value)) === fields?.value) {
-    return; // the key is as an earlier attempt would have left it
+  if (!isSame(now, wanted) || !doubts.some(attempt => attempt.key === key && isSame(attempt, wanted))) {
+    throw problem('The key has changed since you opened it', {isFinal: true, conflict: {base, now}});
   }
-  onConflict?.(now);
-  throw new Error(revision === 0 ? 'This key already exists' : 'The key has changed since you opened it');
 }
 
-const DANGEROUS = ['Delete', 'Break'];
+// ---- what all dialogs share ------------------------------------------------
+
 // The button of a new dialog may appear under the pointer, so it is disabled for this time.
 const DOUBLE_CLICK_MS = 500;
 
-// After an error the dialog stays open, with what was typed. submit(isInDoubt, button) learns whether
-// an earlier attempt has an unknown outcome.
+const openDialog = () => document.querySelector('dialog');
+const hasDraft = () => [...document.querySelectorAll('dialog :is(input, textarea)')].some(field => field.value !== field.defaultValue);
+
+window.addEventListener('beforeunload', event => hasDraft() && event.preventDefault());
+
+export function removeDialog() {
+  openDialog()?.close(); // this restores the focus
+  openDialog()?.remove();
+}
+
+// Closes the dialog, unless its request is pending or the user wants to keep a draft.
+export function dismissDialog() {
+  if (!openDialog()?.querySelector('.cancel').disabled && (!hasDraft() || confirm('Discard what you have typed?'))) {
+    removeDialog();
+  }
+}
+
+const drawConflict = ({base, now}) => h('div', {key: now.revision, class: 'conflict'}, exists(now)
+  ? [h('strong', {}, `What has changed, up to revision ${now.revision}${now.user ? ` by ${now.user}` : ''}:`), drawDifference(base, now)]
+  : h('strong', {}, now.revision ? `The key was deleted${exists(base) ? '' : ' again'} at revision ${now.revision}.` : 'The key does not exist.'));
+
+// After an error the dialog stays open, with what was typed. submit(doubts, button) gets the earlier
+// attempts whose outcome is unknown.
 function ask(title, content, action, submit) {
-  const error = h('p', {class: 'failure', role: 'alert'});
-  const button = h('button', {class: DANGEROUS.includes(action) ? 'primary danger' : 'primary', disabled: true}, action);
-  const cancel = h('button', {type: 'button', onclick: () => dialog.close()}, 'Cancel');
+  const error = h('p', {class: 'failure', role: 'alert'}), conflict = h('div'), doubts = [];
+  const button = h('button', {class: ['Delete', 'Break'].includes(action) ? 'primary danger' : 'primary', disabled: true}, action);
+  const cancel = h('button', {type: 'button', class: 'cancel', onclick: removeDialog}, 'Cancel');
   const enableSoon = () => setTimeout(() => { button.disabled = false; }, DOUBLE_CLICK_MS);
-  let isInDoubt = false;
+  const showFailure = failure => {
+    error.textContent = `${failure.message}. ` + (failure.attempt ? 'The write may have been applied, or may still be applied later.'
+      : doubts.length > 0 ? 'Your earlier attempt may have been applied.' : 'Nothing was written.');
+    if (failure.attempt) {
+      doubts.push(failure.attempt);
+      cancel.textContent = 'Close';
+    }
+    if (failure.conflict) {
+      update(conflict, drawConflict(failure.conflict));
+      error.scrollIntoView();
+    }
+    if (!failure.isFinal) {
+      enableSoon();
+    }
+    cancel.disabled = false;
+    (dialog.querySelector('input, textarea') ?? cancel).focus({preventScroll: true});
+  };
   const onsubmit = async event => {
     event.preventDefault();
     button.disabled = cancel.disabled = true; // a request that was sent cannot be taken back
     error.textContent = '';
-    try {
-      await submit(isInDoubt, button);
-      dialog.close();
-    } catch (failure) {
-      const isUnknown = failure instanceof UnknownOutcome;
-      error.textContent = `${failure.message}. ` + (isUnknown ? 'The write may have been applied, or may still be applied later.'
-        : isInDoubt ? 'Your earlier attempt may have been applied.' : 'Nothing was written.');
-      isInDoubt ||= isUnknown;
-      cancel.textContent = isInDoubt ? 'Close' : 'Cancel';
-      enableSoon();
-    }
-    cancel.disabled = false;
+    await submit(doubts, button).then(removeDialog, showFailure);
     refresh();
   };
-  // A page cannot always prevent Escape from closing a dialog, so a pending one is opened again.
-  const onclose = () => dialog.hidden || (cancel.disabled && dialog.isConnected ? dialog.showModal() : dialog.remove());
-  const dialog = h('dialog', {'aria-label': title, oncancel: () => !cancel.disabled, onclose},
-    h('form', {onsubmit}, h('h2', {}, title), content, error, h('p', {class: 'actions'}, cancel, button)));
+  const oncancel = event => {
+    event.preventDefault();
+    dismissDialog();
+  };
+  // A page cannot always prevent Escape from closing a dialog, so one that is still needed is opened again.
+  const dialog = h('dialog', {'aria-label': title, oncancel, onclose: () => dialog.isConnected && dialog.showModal()},
+    h('form', {onsubmit}, h('h2', {}, title), content, error, conflict, actions(cancel, button)));
   document.body.append(dialog);
   dialog.showModal();
   enableSoon();
 }
 
-// These two functions keep the open dialog, if there is one, and what was typed in it during a login.
-export function hideDialog() {
-  const dialog = document.querySelector('dialog[open]');
-  dialog?.toggleAttribute('hidden', true);
-  dialog?.close();
-}
-
-export function restoreDialog(isKept) {
-  const dialog = document.querySelector('dialog[hidden]');
-  if (dialog && isKept) {
-    dialog.hidden = false;
-    dialog.showModal();
-  } else {
-    dialog?.remove();
-  }
-}
+// ---- the dialogs -----------------------------------------------------------
 
 const valueField = text => h('textarea', {rows: 10, spellcheck: 'false'}, text);
+const valueLabel = field => h('label', {}, h('span', {}, 'Value ', hint('(line breaks are stored as LF)')), field);
+
+// Says what a put with this lease does to the version `now`, unless the key is permanent and stays so.
+function drawLease(now, lease) {
+  const old = leaseOf(now), id = leaseIdOf(lease), oldId = leaseIdOf(old);
+  const change = lease === old ? `stays attached to lease ${id}`
+    : old === '0' ? `will be attached to lease ${id}` : `will move from lease ${oldId} to lease ${id}`;
+  return (lease !== '0' || old !== '0') && h('p', {class: 'note warn'}, lease === '0'
+    ? `The key will be detached from lease ${oldId}, and become permanent.` : `The key ${change}, and is deleted when that lease ends.`);
+}
 
 function create() {
   const name = h('input', {required: true, spellcheck: 'false'}), value = valueField('');
-  ask('New key', [h('label', {}, 'Key', name), h('label', {}, 'Value', value)], 'Create', async isInDoubt => {
+  ask('New key', [h('label', {}, 'Key', name), valueLabel(value)], 'Create', async doubts => {
     const key = bytesOf(name.value);
-    await write({key, revision: 0}, {value: btoa(bytesOf(value.value))}, isInDoubt);
+    await write({key, deleted: true}, {value: bytesOf(value.value), lease: '0'}, doubts).catch(failure => {
+      throw failure.conflict ? new Error('This key already exists') : failure;
+    });
     location.hash = `#/keys/${pathOf(key)}`;
   });
 }
 
-// After a conflict, the dialog shows the other change, and the draft can replace it.
+// After a conflict, the draft can replace the other change. Like a revert, that restores the lease which
+// the key had when it was opened.
 function edit(pair) {
-  const value = valueField(plainTextOf(pair.value)), conflict = h('div', {class: 'conflict', hidden: true});
+  const value = valueField(plainTextOf(pair.value)), note = h('div', {}, drawLease(pair, pair.lease));
   let base = pair;
-  ask(`Edit ${textOf(pair.key)}`, [conflict, h('label', {}, 'Value', value)], 'Save', (isInDoubt, button) =>
-    write(base, {value: btoa(bytesOf(value.value)), ignore_lease: base.revision !== 0}, isInDoubt, now => {
-      base = now ?? {key: pair.key, revision: 0};
-      conflict.hidden = false;
-      update(conflict, now ? [h('p', {}, `The changes up to revision ${now.revision}:`), drawDifference(pair, now)]
-        : h('p', {}, 'The key was deleted. You can create it again, without a lease.'));
-      button.textContent = now ? 'Overwrite' : 'Create';
+  ask(`Edit ${textOf(pair.key)}`, [valueLabel(value), note], 'Save', (doubts, button) =>
+    write(base, {value: bytesOf(value.value), lease: exists(base) ? pair.lease : '0'}, doubts).catch(failure => {
+      if (!failure.conflict || isLockKey(failure.conflict.now)) {
+        throw failure;
+      }
+      const message = base === pair ? failure.message : 'The key has changed again';
+      base = failure.conflict.now;
+      update(note, exists(base) ? drawLease(base, pair.lease) : h('p', {class: 'note'}, 'You can create the key again, without a lease.'));
+      button.textContent = exists(base) ? 'Overwrite' : 'Create';
+      throw problem(message, {conflict: failure.conflict});
     }));
 }
 
 function revert(now, target) {
-  const {key, value, lease, revision} = target;
-  ask(`Revert ${textOf(key)}?`, [
-    h('p', {}, `This restores the value from revision ${revision} as a new revision, which you can also revert.`),
+  ask(`Revert ${textOf(target.key)}?`, [
+    h('p', {}, `This restores the key as it was at revision ${target.revision}, as a new revision.`),
     drawDifference(now, target),
-  ], 'Revert', isInDoubt => write({key, revision: exists(now) ? now.revision : 0},
-                                  {value: btoa(value), ...exists(now) ? {ignore_lease: true} : {lease}}, isInDoubt));
+    drawLease(now, target.lease),
+  ], 'Revert', doubts => write(now, target, doubts));
 }
 
 function remove(pair) {
-  ask(`Delete ${textOf(pair.key)}?`,
-      h('p', {}, pair.lease !== '0' ? 'This key is attached to a lease. If it is a lock key, deleting it releases the lock.'
-        : 'You can restore the key from its history until that history is compacted.'),
-      'Delete', isInDoubt => write(pair, undefined, isInDoubt));
+  const limit = pair.lease === '0' ? '' : `, or lease ${leaseIdOf(pair.lease)} ends`;
+  ask(`Delete ${textOf(pair.key)}?`, h('p', {}, `You can restore the key from its history until that history is compacted${limit}.`),
+      'Delete', doubts => write(pair, {deleted: true}, doubts));
 }
 
 // The request has the holder's token, so a client that has acquired the lock meanwhile keeps
@@ -175,7 +214,7 @@ function breakLock(name, {key, token}, owner) {
     h('label', {}, 'Reason', reason),
   ], 'Break', async () => {
     if (!(await send('pawl/lock/break', {key, token, reason: reason.value})).released) {
-      throw new Error('This holder no longer has the lock');
+      throw problem('This holder no longer has the lock', {isFinal: true});
     }
   });
 }

@@ -2,7 +2,7 @@
 
 /** The member runs with --ui-write. */
 export const mayWrite: boolean;
-/** The user that the browser's certificate names, or ''. */
+/** The name in the browser's certificate if it identifies users, or ''. There may be no such user. */
 export const certificateUser: string;
-/** The client URLs that the Content-Security-Policy lists. */
+/** The client URLs of all members. */
 export const clientUrls: string[];

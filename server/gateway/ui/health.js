@@ -4,43 +4,36 @@
 
 import {cluster, isUp, leader} from './cluster.js';
 import {h} from './dom.js';
-import {adviseOtherMembers, user} from './login.js';
+import {clientUrls} from './flags.js';
+import {isChecked} from './poll.js';
 import {count} from './text.js';
 
-// Returns [{title, advice, serious}...], with the most important problem first.
-function findProblems() {
-  const {members, problems, failure, statsFailure} = cluster;
-  const found = problems.filter(({severity}) => severity === 'ERROR' || severity === 'WARNING')
-    .map(({title, advice, severity}) => ({title, advice, serious: severity === 'ERROR'}));
-
-  if (statsFailure) {
-    return [{serious: true, title: `${statsFailure.lacksQuorum ? '' : 'Your login cannot be renewed: '}${statsFailure.message}`,
-             advice: 'This page can show no more until the member accepts your login. Before you change anything, ' +
-        `run 'pawlctl doctor' with the endpoints of all members. ${adviseOtherMembers() || ''}`}];
-  }
-  if (failure?.code === 12) {
-    return [{serious: true, title: 'This address serves only health checks and metrics',
-             advice: 'Open a member’s client URL instead.'}];
-  }
-  if (isConfined()) {
-    found.unshift({serious: true, title: `This page’s member failed a read: ${failure.message}`,
-                   advice: adviseOtherMembers()});
-    return found;
-  }
-  if (failure && !members.some(isUp)) {
-    return [{serious: true, title: 'No member is reachable from this browser',
-             advice: 'Check the network. If the members are down, restart them. ' +
-        'If they are running, add this page’s origin to their --cors flag.'}];
-  }
-  if (failure && !lacksQuorum()) {
-    found.unshift({serious: true, title: `Failed to read from the cluster: ${failure.message}`,
-                   advice: 'If the problem persists, run \'pawlctl doctor\'.'});
-  }
-  return found;
+// Returns links to the current view on the other members, or false if there are none.
+export function drawOtherPages() {
+  const {members, reporter} = cluster; // the sign-in form has no member list
+  const urls = (members.length > 0 ? members.filter(({ID}) => ID !== reporter).flatMap(m => m.clientURLs ?? []) : clientUrls)
+    .filter(url => /^https?:/i.test(url) && url !== location.origin);
+  return urls.length > 0 &&
+    ['To use another member, open ', urls.map((url, i) => [i > 0 && ' or ', h('a', {href: `${url}/ui/${location.hash}`}, url)]), '.'];
 }
 
-// The page has failed, and has not tried all members, so the cluster may well be working.
-const isConfined = () => cluster.failure && user !== undefined && adviseOtherMembers();
+// Returns the reason why the page cannot read from its member, as a problem, or undefined.
+function findOwnProblem() {
+  const {statsFailure, isOverdue} = cluster, failure = statsFailure ?? cluster.failure;
+  const problem = (title, advice) => ({title, advice: `${advice} `, serious: Boolean(failure), isOwn: true});
+  if (statsFailure?.lacksQuorum || statsFailure?.isFromLogin) {
+    return problem(`${failure.lacksQuorum ? '' : 'Your login cannot be renewed: '}${failure.message}`,
+      'This page can show no more until the member accepts your login. Before you change anything, ' +
+      'run \'pawlctl doctor\' with the endpoints of all members.');
+  }
+  if (failure?.code === 12) {
+    return problem('This address serves only health checks and metrics', 'Open a member’s client URL instead.');
+  }
+  const mayRejectCertificate = failure?.message === 'cannot connect' && location.protocol === 'https:';
+  return failure ? problem(`This page’s member failed a read: ${failure.message}`, 'The page keeps trying.' +
+      (mayRejectCertificate ? ' If the member is running, your certificate may have expired or been revoked.' : ''))
+    : isOverdue ? problem('This page’s member is slow to complete a read', 'The page keeps trying.') : undefined;
+}
 
 const lacksQuorum = () => cluster.statsFailure?.lacksQuorum || cluster.problems.some(({check}) => check === 'quorum');
 
@@ -48,21 +41,25 @@ const reporterName = () => cluster.members.find(m => m.ID === cluster.reporter &
 
 const CONNECTING = ['unknown', 'Connecting…', 'Connecting…'];
 
-// Returns {level, word, title, problems}. `level` is a class of style.css, and `word` is the
-// short form of `title`.
-export function findHealth() {
-  const {members, failure, statsFailure} = cluster, problems = findProblems();
-  const warnings = count(problems.length, 'warning');
+// Returns {level, word, title, problems, isOld}. `level` is a class of style.css, and `word` is the
+// short form of `title`. isOld says that the view may not be current.
+export function findHealth(showsStats) {
+  const {members, statsFailure} = cluster, own = findOwnProblem();
+  const reported = cluster.problems.filter(({severity}) => severity === 'ERROR' || severity === 'WARNING')
+    .map(({title, advice, severity}) => ({title, advice, serious: severity === 'ERROR'}));
+  const problems = own ? [...reported, own] : reported, warnings = count(reported.length, 'warning');
   const [level, word, title] =
-    cluster.isOutdated ? CONNECTING
-      : failure && !statsFailure && !members.some(isUp) ? ['bad', 'Unreachable', `${isConfined() ? 'This member' : 'The cluster'} is unreachable`]
-        : lacksQuorum() ? ['bad', 'Member has no quorum', `There is no quorum on ${reporterName()}`]
+    !isChecked() ? CONNECTING
+      : lacksQuorum() ? ['bad', 'Member has no quorum', `There is no quorum on ${reporterName()}`]
+        : statsFailure ? ['bad', 'Disconnected', 'This page cannot read from its member']
           : problems.some(({serious}) => serious) ? ['bad', 'Needs attention', 'The cluster needs attention']
-            : !members.some(isUp) ? CONNECTING
-              : !leader() ? ['warn', 'No leader', 'The cluster has no leader']
-                : problems.length > 0 ? ['warn', warnings, `The cluster is available, with ${warnings}`]
-                  : ['good', 'Healthy', 'The cluster is healthy'];
-  return {level, word, title, problems};
+            : own ? ['warn', 'Waiting', 'This page is waiting for its member']
+              : !members.some(isUp) ? CONNECTING
+                : !leader() ? ['warn', 'No leader', 'The cluster has no leader']
+                  : reported.length > 0 ? ['warn', warnings, `The cluster is available, with ${warnings}`]
+                    : ['good', 'Healthy', 'The cluster is healthy'];
+  const isServed = !own || showsStats && lacksQuorum() && !statsFailure; // stats need no quorum
+  return {level, word, title, problems, isOld: !isChecked() || !isServed};
 }
 
 // With a problem, such as a broken link, the number of members does not show how many failures the
@@ -87,17 +84,18 @@ const MARKS = {
 // The advice has commands in single quotes.
 const drawAdvice = advice => advice.split(/'(pawlctl [^']*)'/).map((part, i) => i % 2 ? h('code', {}, part) : part);
 
-const drawProblem = ({title, advice, serious}) =>
+const drawProblem = ({title, advice, serious, isOwn}) =>
   h('div', {key: title, class: `problem ${serious ? 'bad' : 'warn'}`},
-    h('strong', {}, title), h('p', {}, drawAdvice(advice)));
+    h('strong', {}, title), h('p', {}, drawAdvice(advice), isOwn && drawOtherPages()));
 
 // The cluster view begins with the overall health and all problems. The other views begin with the
-// serious problems only.
+// serious problems only, and with that of the page's member.
 export function drawHealth({level, title, problems}, isInFull) {
-  return !isInFull ? problems.filter(({serious}) => serious).map(drawProblem) : [
+  return !isInFull ? problems.filter(({serious, isOwn}) => serious || isOwn).map(drawProblem) : [
     h('div', {key: 'verdict', class: `verdict ${level}`},
       h('svg', {viewBox: '0 0 24 24', 'aria-hidden': 'true'}, h('path', {d: MARKS[level]})),
-      h('div', {}, h('h2', {}, title), cluster.members.some(isUp) && h('p', {class: 'hint'}, describeMembers(level === 'good')))),
+      h('div', {}, h('h2', {}, title),
+        cluster.members.some(isUp) && (!cluster.isOverdue || lacksQuorum()) && h('p', {class: 'hint'}, describeMembers(level === 'good')))),
     problems.map(drawProblem),
   ];
 }

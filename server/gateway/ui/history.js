@@ -3,11 +3,10 @@
 
 import {changes, range} from './api.js';
 import {drawDifference, drawValue, exists} from './diff.js';
-import {h, perFrame, timeAgo, update} from './dom.js';
-import {changeButtons, leaseToRestore, revertButton} from './edit.js';
-import {call} from './login.js';
+import {drawName, h, perFrame, timeAgo, update} from './dom.js';
+import {changeButtons, revertButton} from './edit.js';
 import {refresh, repeat} from './poll.js';
-import {count, isJson, leaseIdOf, size, textOf} from './text.js';
+import {count, isJson, leaseIdOf, size} from './text.js';
 
 // One page of the history ends at the first of these limits, but has at least two versions.
 const PAGE_VERSIONS = 500, PAGE_BYTES = 1e6;
@@ -19,7 +18,6 @@ export function showHistory(element, key, signal) {
     more: false, // the store has older versions
     pages: 1, pagesRead: 0,
     clusterId: undefined, first: undefined, // where the versions come from, and the compacted revision
-    liveLeases: {}, // see revertButton()
     base: 'before', isFormatted: false, open: new Set(), failure: undefined, historyFailure: undefined,
   };
   const draw = perFrame(() => signal.aborted || update(element, describe(key, state, draw)));
@@ -28,14 +26,17 @@ export function showHistory(element, key, signal) {
 
   draw();
   repeat(signal, async () => {
-    state.failure = await readCurrent(key, state).then(() => readLeases(state)).catch(failure => failure);
+    state.failure = await readCurrent(key, state).catch(failure => failure);
+    if (state.failure?.code === 7) { // the user may no longer read the key
+      forget(state, undefined);
+    }
     if (!state.failure && (state.versions[0]?.revision !== state.current?.revision || state.pagesRead < state.pages)) {
       reading ??= readVersions(key, state).catch(failure => failure).then(failure => {
         [reading, state.historyFailure] = [undefined, failure];
         draw();
       });
     }
-    const result = JSON.stringify([state.clusterId, state.current?.revision, state.first, state.liveLeases, state.failure?.message]);
+    const result = JSON.stringify([state.clusterId, state.current?.revision, state.first, state.failure?.message]);
     if (result !== drawn) {
       drawn = result;
       draw();
@@ -43,28 +44,18 @@ export function showHistory(element, key, signal) {
   });
 }
 
+const forget = (state, clusterId) => Object.assign(state, {clusterId, current: undefined, versions: [], first: undefined, pagesRead: 0});
+
 // The value may be large, so it is read only if the key has changed.
 async function readCurrent(key, state) {
   const {pairs: [pair], clusterId} = await range(key, undefined, {keys_only: true});
   if (clusterId !== state.clusterId) { // after a restore, a revision may mean another change
-    Object.assign(state, {clusterId, current: undefined, versions: [], first: undefined, pagesRead: 0});
+    forget(state, clusterId);
   }
   if (pair === undefined || pair.revision !== state.current?.revision) {
     const {list, compacted} = await changes(key, 0, 1);
     Object.assign(state, {current: list[0], first: compacted});
   }
-}
-
-// The button of the newest version undoes its change. Each other button goes back to its version.
-const targetOf = (versions, i) => versions[Math.max(i, 1)];
-
-async function readLeases(state) {
-  const {versions, open} = state, liveLeases = {};
-  const ids = versions.map(({revision}, i) => open.has(revision) && leaseToRestore(versions[0], targetOf(versions, i)));
-  for (const ID of new Set(ids.filter(Boolean))) {
-    liveLeases[ID] = (await call('lease/timetolive', {ID})).TTL !== '-1';
-  }
-  state.liveLeases = liveLeases;
 }
 
 // Replaces state.versions with the history that begins with state.current. The old versions are reused only
@@ -98,6 +89,8 @@ async function readVersions(key, state) {
 
 // ---- the view --------------------------------------------------------------
 
+const BASES = {before: 'Compare with previous', now: 'Compare with current', none: 'Full value'};
+
 function describe(key, state, draw) {
   const {current, versions, failure = state.historyFailure, first} = state;
   const showMore = () => {
@@ -108,7 +101,7 @@ function describe(key, state, draw) {
   return [
     h('a', {key: 'back', href: '#/keys', class: 'back'}, '← All keys'),
     h('div', {key: 'value', class: 'card'},
-      h('h2', {tabindex: -1}, textOf(key)),
+      h('h2', {tabindex: -1}, drawName(key)),
       failure && h('p', {class: 'failure'}, failure.message, first !== undefined && '. What is shown below may be out of date.'),
       exists(current) ? [drawValue(current, state.isFormatted, [drawMetadata(current), drawFormatChoice(state, draw)]), changeButtons(current)]
         : h('p', {class: 'hint'}, first === undefined ? !failure && 'Loading…' : current ? `Deleted at revision ${current.revision}.`
@@ -118,13 +111,11 @@ function describe(key, state, draw) {
       h('div', {class: 'choice'},
         h('h3', {}, 'History'),
         h('select', {id: 'base', 'aria-label': 'History display mode', onchange: event => { state.base = event.target.value; draw(); }},
-          h('option', {value: 'before'}, 'Compare with previous'),
-          h('option', {value: 'now'}, 'Compare with current'),
-          h('option', {value: 'none'}, 'Full value'))),
+          Object.entries(BASES).map(([value, name]) => h('option', {value, selected: value === state.base}, name)))),
       h('ol', {class: 'history'}, versions.map((version, i) => drawVersion(state, version, i, draw))),
       state.pagesRead < state.pages ? h('p', {class: 'hint'}, 'Loading older changes…')
         : state.more ? h('button', {onclick: showMore}, 'Show older changes')
-          : first > 0 && versions.at(-1).version !== 1 && h('p', {class: 'hint'}, `Revisions before ${first} were compacted.`)),
+          : first > 0 && h('p', {class: 'hint'}, `Revisions before ${first} were compacted, so older changes may be missing.`)),
   ];
 }
 
@@ -154,13 +145,13 @@ function drawVersion(state, version, i, draw) {
       h('span', {class: 'hint'}, version.time > 0 && timeAgo(version.time), version.user && ` by ${version.user}`)),
     isOpen && [
       drawChange(state, version, versions[i + 1], now),
-      revertButton(i === 0 ? 'Revert this change' : 'Revert to this revision', now, targetOf(versions, i), state.liveLeases),
+      i === 0 ? revertButton('Revert this change', now, versions[1]) : revertButton('Revert to this revision', now, version),
     ]));
 }
 
 function drawChange({base, isFormatted}, version, before, now) {
   if (base === 'now') {
-    return drawDifference(version, now, isFormatted);
+    return version === now ? h('p', {class: 'hint'}, 'This is the current revision.') : drawDifference(version, now, isFormatted);
   }
   if (base === 'before' && (before !== undefined || version.version === 1)) {
     return drawDifference(before, version, isFormatted);

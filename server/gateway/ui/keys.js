@@ -1,30 +1,29 @@
 // keys.js - the tree of all keys, and the search. Only the open folders of the tree are read.
 
 import {intersect, keysOf, range, readableRanges, readEach} from './api.js';
-import {h, now, timeAgo, update} from './dom.js';
+import {drawName, h, now, timeAgo, update} from './dom.js';
 import {createButton} from './edit.js';
 import {showHistory} from './history.js';
-import {user} from './login.js';
-import {refresh, repeat, sleep} from './poll.js';
-import {matches} from './table.js';
-import {count, endOf, keyOf, number, pathOf, textOf} from './text.js';
+import {refresh, repeat, sleep, succession} from './poll.js';
+import {count, endOf, keyOf, matcher, number, pathOf, textOf} from './text.js';
 
 const PAGE_KEYS = 500, CHILDREN = 200, MATCHES = 100, SEARCH_PAGE_KEYS = 5000;
 const SEARCH_PERIOD_MS = 60000, SEARCH_RETRY_MS = 2000; // a search reads all keys
 
-// The open folders and the search text stay during a visit to another view, but not for another user.
-let folders, searched, owner;
+// The open folders and the search text stay during a visit to another view.
+let folders, searched;
+
+export function forgetKeys() {
+  [folders, searched] = [new Map([['', {children: CHILDREN}]]), ''];
+}
 
 export function showKeys(view, path, signal) {
-  if (folders === undefined || owner !== user) {
-    [folders, searched, owner] = [new Map([['', {children: CHILDREN}]]), '', user];
-  }
   const tree = h('div', {class: 'tree'}), results = h('div');
   const search = h('input', {type: 'search', id: 'search', autocomplete: 'off', spellcheck: 'false',
                              placeholder: 'Search keys', 'aria-label': 'Search keys'});
   const detail = h('section', {class: 'detail', 'aria-label': 'Key'});
   const both = h('div', {class: 'keys'},
-    h('section', {class: 'card browse', 'aria-label': 'All keys'},
+    h('section', {class: 'card browse', 'aria-label': 'All keys', onkeydown: moveInList},
       h('div', {class: 'tools'}, search, createButton()), results, tree),
     detail);
   const selection = {key: undefined};
@@ -37,6 +36,9 @@ export function showKeys(view, path, signal) {
     searched = search.value;
     tree.hidden = searched.trim() !== '';
     drawResults = showSearch(results, searched.trim(), selection, nextSearch());
+    if (!tree.hidden) {
+      selectInTree();
+    }
   };
   const setPath = next => {
     const stop = nextDetail();
@@ -57,18 +59,18 @@ export function showKeys(view, path, signal) {
   return {setPath};
 }
 
-// Returns a function that aborts the signal of its previous call, and returns a new one. `signal` aborts all.
-function succession(signal) {
-  let current;
-  return () => {
-    current?.abort();
-    current = new AbortController();
-    return AbortSignal.any([signal, current.signal]);
-  };
+// The arrow keys move through the keys and folders. Tab stops only at a few, so that it can leave a long list.
+function moveInList(event) {
+  const step = {ArrowDown: 1, ArrowUp: -1}[event.key];
+  if (step) {
+    const stops = [...event.currentTarget.querySelectorAll('input, button, a, summary')].filter(stop => stop.checkVisibility());
+    stops[stops.indexOf(event.target) + step]?.focus();
+    event.preventDefault();
+  }
 }
 
-const link = (key, name, selected) =>
-  h('a', {href: `#/keys/${pathOf(key)}`, 'aria-current': key === selected && 'true'}, name);
+const link = (key, name, selected, i) =>
+  h('a', {href: `#/keys/${pathOf(key)}`, 'aria-current': key === selected && 'true', tabindex: i > 0 && key !== selected && -1}, name);
 
 // ---- the tree --------------------------------------------------------------
 
@@ -201,28 +203,26 @@ function showTree(element, folders, selection, signal) {
       folders.delete(prefix);
     }
   };
-  const nameOf = (path, prefix) => textOf(path.slice(prefix.length)) || '(empty)';
-  const drawEntries = (entries, prefix) => h('ul', {}, entries.map(entry => h('li', {key: entry.folder ?? `=${entry.key}`}, entry.folder
+  const nameOf = (path, prefix) => path === prefix ? '(empty)' : drawName(path.slice(prefix.length));
+  const drawEntries = (key, entries, prefix) => h('ul', {key}, entries.map((entry, i) => h('li', {key: entry.folder ?? `=${entry.key}`}, entry.folder
     ? h('details', {open: folders.has(entry.folder), ontoggle: event => toggle(entry.folder, event.target.open)},
-        h('summary', {}, nameOf(entry.folder, prefix), ' ',
+        h('summary', {tabindex: i > 0 && -1}, nameOf(entry.folder, prefix), ' ',
           h('span', {class: 'count'}, count(entry.size, 'key'))),
         folders.has(entry.folder) && drawFolder(entry.folder))
-    : link(entry.key, nameOf(entry.key, prefix), selection.key))));
+    : link(entry.key, nameOf(entry.key, prefix), selection.key, i))));
   const drawFolder = prefix => {
-    const {entries = [], late = [], failure = storeFailure, more, revision} = folders.get(prefix) ?? {};
-    if (failure) {
-      return h('p', {class: 'failure'}, failure.message);
-    }
+    const {entries = [], late = [], failure = prefix === '' && storeFailure, more, revision} = folders.get(prefix) ?? {};
     return [
+      failure && h('p', {key: 'failure', class: 'failure'}, failure.message),
       entries.length === 0 && h('p', {class: 'hint'}, store?.readable.length === 0
         ? 'You do not have permission to read any keys.' : revision && 'There are no keys.'),
-      drawEntries(entries, prefix),
+      drawEntries('first', entries, prefix),
       more && h('button', {onclick: async () => {
         folders.get(prefix).children = entries.length + CHILDREN;
         await load(prefix);
         draw();
       }}, 'Show more'),
-      late.length > 0 && drawEntries(late, prefix),
+      late.length > 0 && drawEntries('late', late, prefix),
     ];
   };
 
@@ -255,10 +255,10 @@ function showTree(element, folders, selection, signal) {
 // Returns the keys that contain the text, among those that the user may read. It stops once it has
 // found more than `limit`.
 async function searchKeys(text, limit, signal) {
-  const found = [], start = now();
+  const found = [], start = now(), matches = matcher(text);
   let total = 0;
   for await (const {pairs} of keysOf(await readableRanges(), SEARCH_PAGE_KEYS)) {
-    found.push(...pairs.map(({key}) => key).filter(key => matches(textOf(key), text)));
+    found.push(...pairs.map(({key}) => key).filter(key => matches(textOf(key))));
     total += pairs.length;
     if (signal.aborted || found.length > limit) {
       break;
@@ -274,7 +274,7 @@ function showSearch(element, text, selection, signal) {
     h('p', {role: 'status', class: 'hint'},
       more ? `The first ${number(keys.length)} matches:` : `${count(keys.length, 'match', 'matches')} in ${count(total, 'key')}`),
     h('p', {class: 'hint'}, 'Searched ', timeAgo(start)),
-    h('ul', {}, keys.map(key => h('li', {key}, link(key, textOf(key), selection.key)))),
+    h('ul', {}, keys.map((key, i) => h('li', {key}, link(key, drawName(key), selection.key, i)))),
     more && h('button', {onclick: () => {
       limit = 2 * keys.length;
       refresh();
@@ -285,7 +285,7 @@ function showSearch(element, text, selection, signal) {
 
   draw();
   if (text !== '') {
-    sleep(200).then(() => repeat(signal, async () => { // the delay debounces typing
+    sleep(200).then(() => signal.aborted || repeat(signal, async () => { // the delay debounces typing
       [result, failure] = await searchKeys(text, limit, signal).then(value => [value], error => [undefined, error]);
       draw();
       return failure && SEARCH_RETRY_MS;

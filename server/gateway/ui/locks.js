@@ -1,17 +1,17 @@
 // locks.js - locks and elections with their queues, and leases.
 
 import {ALL_KEYS, intersect, keysOf, readableRanges, readEach} from './api.js';
-import {h, timeAgo} from './dom.js';
+import {drawName, h, hint, timeAgo} from './dom.js';
 import {breakButton} from './edit.js';
 import {call} from './login.js';
-import {drawRow, matches, showList} from './table.js';
-import {bytesOf, count, endOf, leaseIdOf, number, pathOf, seconds, textOf} from './text.js';
+import {drawRow, showList} from './table.js';
+import {bytesOf, count, endOf, idOf, leaseIdOf, matcher, number, pathOf, seconds, textOf} from './text.js';
 
-const LOCKS_MAX = 2000, QUEUES_SEARCHED_MAX = 100;
+const LOCKS_MAX = 2000, QUEUES_SEARCHED_MAX = 100, QUEUE_KEYS_SEARCHED_MAX = 1000;
 const LOCK_KEYS_SHOWN = 50, KEYS_SHOWN = 10; // until the user asks for more
 const SEARCH_PAGE_KEYS = 5000, SEARCHED_MAX = 50000;
 
-const keyLink = (key, name = textOf(key)) => h('a', {href: `#/keys/${pathOf(key)}`}, name);
+const keyLink = (key, name = drawName(key)) => h('a', {href: `#/keys/${pathOf(key)}`}, name);
 
 const remaining = ({left, granted}) => h('span', {class: 'remaining'},
   h('svg', {'aria-hidden': 'true'}, h('rect', {width: `${100 * left / (granted || 1)}%`, height: '100%'})),
@@ -27,10 +27,16 @@ async function readLease(ID, withKeys) {
 
 const readQueue = async (name, limit) => (await call('pawl/lock/inspect', {name, limit})).keys ?? [];
 
-const textOfLock = ({name, holder}) => [name, kindOf(holder), clientOf(holder)].join('\n');
+// A lease is known by its ID as pawlctl prints it, as the name of a lock key has it, and as JSON has it.
+const idsOfLease = ID => [leaseIdOf(ID), idOf(ID), ID];
+const idsOf = ({key, lease}) => [textOf(atob(key)), ...idsOfLease(lease)];
+
+// Returns true if the filter names this client, and not only a part of it, as worker-1 is of worker-10.
+const isNamed = (lockKey, filter) => idsOf(lockKey).includes(filter) ||
+  clientOf(lockKey).toLowerCase().split(filter.toLowerCase()).slice(1).some(rest => !/^\w/.test(rest));
 
 // One request returns all rows of the table, with the oldest holder of each lock. If the filter
-// matches only a later holder, the row shows that one instead.
+// matches a later holder better, the row shows that one instead.
 async function readLocks(filter) {
   let {locks = [], more} = await call('pawl/lock/list', {limit: LOCKS_MAX});
   if (more && filter !== '') {
@@ -39,18 +45,21 @@ async function readLocks(filter) {
   }
   const items = locks.map(({name: id = '', holder, holders, waiters = 0}, place) =>
     ({id, place, name: textOf(atob(id)), holder, holders: Number(holders), waiters: Number(waiters)}));
-  const queues = items.filter(lock => lock.holders > 1 && !matches(textOfLock(lock), filter));
+  const matches = matcher(filter), sizeOf = lock => lock.holders + lock.waiters;
+  const queues = items.filter(lock => sizeOf(lock) > 1 && !matches(lock.name) && !isNamed(lock.holder, filter));
   await readEach(queues.slice(0, QUEUES_SEARCHED_MAX), async lock => {
-    const found = (await readQueue(lock.id, lock.holders)).find(lockKey => lockKey.holds && matches(clientOf(lockKey), filter));
-    Object.assign(lock, found && {holder: found, isFound: true});
+    const queue = await readQueue(lock.id, QUEUE_KEYS_SEARCHED_MAX);
+    lock.found = queue.find(lockKey => isNamed(lockKey, filter)) ?? queue.find(lockKey => matches(clientOf(lockKey)));
+    lock.holder = lock.found?.holds ? lock.found : lock.holder;
   });
-  const hasMoreQueues = queues.length > QUEUES_SEARCHED_MAX;
+  const hasMoreQueues = queues.length > QUEUES_SEARCHED_MAX || queues.some(lock => sizeOf(lock) > QUEUE_KEYS_SEARCHED_MAX);
   return {
-    items: items.map(lock => ({...lock, text: textOfLock(lock)})),
+    items: items.map(lock => ({...lock, ids: idsOf(lock.found ?? lock.holder),
+                               text: [lock.name, kindOf(lock.holder), clientOf(lock.found ?? lock.holder)].join('\n')})),
     isPartial: more || hasMoreQueues,
     note: [
       more && `Only the first ${number(LOCKS_MAX)} locks are shown. Filter by name prefix to find others.`,
-      hasMoreQueues && `Later holders were searched in only ${QUEUES_SEARCHED_MAX} of the locks that have several.`,
+      hasMoreQueues && `Only the first ${number(QUEUE_KEYS_SEARCHED_MAX)} clients of ${QUEUES_SEARCHED_MAX} queues are searched.`,
     ].filter(Boolean).join(' '),
     empty: 'No active locks or elections are visible to you.',
   };
@@ -80,17 +89,18 @@ const LOCK_COLUMNS = [
   {name: 'Name', order: (a, b) => a.place - b.place, cell: ({id, name, state}) =>
     h('button', {class: 'opener', 'aria-expanded': String(state.open.has(id)), onclick: () => state.toggle(id)}, name)},
   {name: 'Kind', cell: ({holder}) => h('span', {class: 'badge kind'}, kindOf(holder))},
-  {name: 'Holder', cell: ({holder, holders}) => h('span', {class: 'holder'}, clientLink(holder),
-    holders > 1 && h('span', {class: 'hint'}, ` and\u00a0${number(holders - 1)}\u00a0more`),
-    holder.orphaned && [' ', h('span', {class: 'badge warn'}, 'orphaned')])},
+  {name: 'Holder', cell: ({holder, holders, found}) => h('span', {class: 'holder'}, clientLink(holder),
+    holders > 1 && hint(` and\u00a0${number(holders - 1)}\u00a0more`),
+    holder.orphaned && [' ', h('span', {class: 'badge warn'}, 'orphaned')],
+    found && !found.holds && hint(' · ', clientLink(found), ' is waiting'))},
   {name: 'Token', isNumber: true, cell: ({holder}) => h('span', {class: 'token'}, holder.token)},
   {name: 'Acquired', isNumber: true, order: (a, b) => (a.holder.since ?? 0) - (b.holder.since ?? 0),
    cell: ({holder}) => sinceOf(holder)},
   {name: 'Waiting', isNumber: true, order: (a, b) => b.waiters - a.waiters,
    cell: ({waiters}) => h('span', {class: waiters > 0 ? 'badge warn waiters' : 'hint waiters'}, number(waiters))},
   // With several holders, each has its button in the details.
-  {name: '', isNumber: true, cell: ({name, holder, holders, isFound = false}) =>
-    (holders === 1 || isFound) && breakButton(name, holder, clientOf(holder))},
+  {name: '', isNumber: true, cell: ({name, holder, holders, found}) =>
+    (holders === 1 || holder === found) && breakButton(name, holder, clientOf(holder))},
 ];
 
 function drawQueue({id, name, holder, holders, waiters, lockKeys, limit, lease, state}) {
@@ -100,7 +110,7 @@ function drawQueue({id, name, holder, holders, waiters, lockKeys, limit, lease, 
       h('span', {class: lockKey.holds ? 'badge good' : 'badge'},
         !lockKey.holds ? 'waiting' : lockKey.campaign ? 'leader' : 'holder'),
       clientLink(lockKey),
-      h('span', {class: 'hint'}, kindOf(lockKey) !== kindOf(holder) && `${kindOf(lockKey)} · `,
+      hint(kindOf(lockKey) !== kindOf(holder) && `${kindOf(lockKey)} · `,
         `token ${lockKey.token} · `, sinceOf(lockKey)),
       lockKey.holds && holders > 1 && breakButton(name, lockKey, clientOf(lockKey))))),
     state.moreButton(id, holders + waiters - limit),
@@ -145,13 +155,13 @@ async function readLeases(filter) {
   const readable = await readableRanges(), isAll = readable === ALL_KEYS, prefix = bytesOf(filter);
   const {leases = []} = isAll ? await call('lease/leases') : {};
   const found = new Map(leases.map(({ID}) => [ID, undefined]));
-  const needsKeys = !isAll || filter !== '' && !leases.some(({ID}) => leaseIdOf(ID) === filter);
+  const needsKeys = !isAll || filter !== '' && !leases.some(({ID}) => idsOfLease(ID).includes(filter));
   const isComplete = !needsKeys || await findLeases(readable, found);
   if (!isComplete && filter !== '') {
     await findLeases(intersect(readable, prefix, endOf(prefix)), found);
   }
   const items = [...found].map(([ID, known = []]) =>
-    ({ID, id: leaseIdOf(ID), isAll, keys: [...known], text: [leaseIdOf(ID), ...[...known].map(textOf)].join('\n')}));
+    ({ID, id: leaseIdOf(ID), ids: idsOfLease(ID), isAll, keys: [...known], text: [leaseIdOf(ID), ...[...known].map(textOf)].join('\n')}));
   return {
     items: items.sort((a, b) => a.id < b.id ? -1 : 1),
     isPartial: !isAll || !isComplete,
@@ -166,12 +176,10 @@ async function readLeases(filter) {
 // The keys that match the filter are first.
 async function readLeaseRow(item, {filter}) {
   item.lease = await readLease(item.ID, item.isAll);
-  const keys = item.isAll ? item.lease.keys : item.keys, wanted = filter.trim();
-  const isWanted = key => wanted === '' || matches(textOf(key), wanted);
+  const keys = item.isAll ? item.lease.keys : item.keys, wanted = filter.trim(), matches = matcher(wanted);
+  const isWanted = key => wanted === '' || matches(textOf(key));
   item.keys = [...keys.filter(isWanted), ...keys.filter(key => !isWanted(key))];
 }
-
-const hint = text => h('span', {class: 'hint'}, text);
 
 function drawKeys({id, keys, state}) {
   const limit = state.limitOf(id, KEYS_SHOWN);

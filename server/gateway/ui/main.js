@@ -1,24 +1,28 @@
-// main.js - chooses the view by the URL, and shows the health of the cluster above it.
+// main.js - shows the sign-in form, or the view that the URL names with the health of the cluster above it.
 
 import {showGuards, showUsers} from './access.js';
-import {clusterView, readCluster} from './cluster.js';
-import {perFrame, update, updateTimes} from './dom.js';
-import {hideDialog, restoreDialog} from './edit.js';
-import {drawHealth, findHealth} from './health.js';
-import {showKeys} from './keys.js';
+import {cluster, clusterView, forgetCluster, readCluster} from './cluster.js';
+import {update, updateTimes} from './dom.js';
+import {dismissDialog, removeDialog} from './edit.js';
+import {drawHealth, drawOtherPages, findHealth} from './health.js';
+import {forgetKeys, showKeys} from './keys.js';
 import {showLeases, showLocks} from './locks.js';
-import {adviseOtherMembers, hasPassword, onUserNeeded, signIn, signOut, user} from './login.js';
-import {onProgress, refresh} from './poll.js';
+import {hasPassword, needsNoPassword, onRejection, signIn, signOut, user} from './login.js';
+import {onProgress, succession} from './poll.js';
 import {keyOf, textOf} from './text.js';
 
 const view = document.getElementById('view');
 const health = document.getElementById('health');
 const summary = document.getElementById('summary');
-const form = document.getElementById('sign-in');
-const error = document.getElementById('sign-in-error');
-const cancel = document.getElementById('sign-in-cancel');
+const unchecked = document.getElementById('unchecked');
 const userButton = document.getElementById('sign-out');
-let current = {name: '', stop: new AbortController()};
+const form = document.getElementById('sign-in');
+const reason = document.getElementById('sign-in-reason');
+const error = document.getElementById('sign-in-error');
+const submit = document.getElementById('sign-in-submit');
+const cancel = document.getElementById('sign-in-cancel');
+const nextView = succession(), nextUser = succession();
+let current; // {name, setPath} of the view, while one is shown
 
 // Each view is a function (element, path, signal). It keeps the element up to date until the
 // signal aborts it. It may return {setPath}, and is then kept if only the path changes.
@@ -31,35 +35,31 @@ const views = {
   users: showUsers,
 };
 
-function route(keepsView = false) {
+function setTitle(...parts) {
+  document.title = [...parts, `pawl at ${location.host}`].filter(Boolean).join(' – ');
+}
+
+function route() {
   const [, wanted = 'cluster', path = ''] = location.hash.match(/^#\/(\w+)\/?(.*)$/s) ?? [];
-  const name = Object.hasOwn(views, wanted) ? wanted : 'cluster', isFirst = current.name === '';
+  const name = Object.hasOwn(views, wanted) ? wanted : 'cluster';
   for (const link of document.querySelectorAll('nav a')) {
     if (link.hash === `#/${name}`) {
       link.setAttribute('aria-current', 'page');
-      document.title = [textOf(keyOf(path)), link.textContent, `pawl at ${location.host}`].filter(Boolean).join(' – ');
+      setTitle(textOf(keyOf(path)), link.textContent);
     } else {
       link.removeAttribute('aria-current');
     }
   }
-  if (keepsView && name === current.name && current.setPath) {
+  if (name === current?.name && current.setPath) {
     current.setPath(path);
   } else {
-    current.stop.abort();
-    current = {name, stop: new AbortController()};
     view.replaceChildren();
-    current.setPath = views[name](view, path, current.stop.signal)?.setPath;
+    current = {name, setPath: views[name](view, path, nextView())?.setPath};
   }
   drawCluster();
-  if (!isFirst) {
-    moveFocus();
-  }
 }
 
-// The path names a key or a lock, which the next user may not be allowed to know.
-const dropPath = () => history.replaceState(null, '', `#/${current.name}`);
-
-// The focus moves to the selected key, so that Tab goes to the next key. Without a selected
+// The focus moves to the selected key, so that the arrow keys go on from there. Without a selected
 // key, it moves to the new view.
 function moveFocus() {
   const selected = view.querySelector('a[aria-current]');
@@ -71,93 +71,120 @@ function moveFocus() {
   }
 }
 
+// The user of a certificate counts only once authentication is known to be enabled.
+const isSignedIn = () => hasPassword() || cluster.checksUser;
+
 function drawCluster() {
-  const found = findHealth();
+  if (!current) {
+    return;
+  }
+  const isOverview = current.name === 'cluster', found = findHealth(isOverview);
   summary.className = `badge ${found.level}`;
   update(summary, found.word);
-  update(health, drawHealth(found, current.name === 'cluster'));
+  update(health, drawHealth(found, isOverview));
+  update(userButton, isSignedIn() && (hasPassword() ? `Sign out ${user}` : `${user} · Switch user`));
   updateTimes();
-  if (current.name === 'cluster') {
+  unchecked.hidden = !found.isOld;
+  if (isOverview) {
     views.cluster(view);
   }
 }
 
-function showForm(isShown) {
-  form.hidden = !isShown;
-  view.hidden = health.hidden = summary.hidden = isShown;
-  userButton.hidden = isShown || user === undefined;
-  userButton.textContent = userButton.hidden ? '' : hasPassword() ? `Sign out ${user}` : `${user} · Switch user`;
-  error.textContent = '';
+// Stops all polling, and removes everything that was read or typed. It needs no request, so it works
+// while the member hangs. Returns the signal for the next user's polling.
+function clear() {
+  current = undefined;
+  nextView();
+  removeDialog();
+  forgetKeys();
+  forgetCluster();
+  [view, health, summary, userButton, reason, error].forEach(element => element.replaceChildren());
   form.reset();
+  setTitle();
+  return nextUser();
 }
 
-let asking; // while the form is shown: resolves when it is closed
-
-function askForUser(reason = 'Authentication is enabled on this cluster.', mayCancel = false) {
-  if (!asking) {
-    document.getElementById('sign-in-reason').textContent = `${reason} Your permissions determine what you can see.`;
-    cancel.hidden = !mayCancel;
-    asking = new Promise(openForm);
-  }
-  return asking;
-}
-
-function openForm(resolve) {
-  const previous = user, hadPassword = hasPassword();
-  const close = () => {
-    asking = undefined;
-    showForm(false);
-    if (user !== previous) {
-      if (hadPassword) {
-        dropPath();
-      }
-      route(); // the view depends on the user's permissions
-    }
-    restoreDialog(previous === undefined || user === previous); // it may show what only that user may read
-    refresh();
-    resolve();
-  };
-  hideDialog(); // it would block the form
-  showForm(true);
-  form.elements.name.focus();
-  cancel.onclick = close;
-  form.onsubmit = async event => {
-    event.preventDefault();
-    cancel.disabled = true; // the login would take effect all the same
-    const failure = await signIn(form.elements.name.value, form.elements.password.value).catch(failure => failure);
-    cancel.disabled = false;
-    if (failure && failure.name !== 'AUTH_NOT_ENABLED') {
-      const advice = failure.name !== 'AUTH_FAILED' && adviseOtherMembers();
-      error.textContent = advice ? `${failure.message}. ${advice}` : failure.message;
-    } else {
-      close();
-    }
-  };
-}
-
-// This needs no request, so it works while the member hangs.
-function leave() {
-  signOut();
-  dropPath();
+function showViews() {
+  readCluster(clear());
+  form.hidden = true;
+  view.hidden = summary.hidden = false;
   route();
-  showForm(false);
-  if (user === undefined) {
-    askForUser('You have signed out of this tab.');
-  }
 }
 
-onUserNeeded(askForUser);
-// The user of a certificate cannot sign out, but can sign in with a password, which has
-// precedence.
-userButton.onclick = () => hasPassword() ? leave() : askForUser(`Your certificate names the user ${user}.`, true);
-showForm(false);
-onProgress(isChecked => { document.getElementById('unchecked').hidden = isChecked; });
+// Every login ends here.
+function showForm(why, mayCancel = false) {
+  signOut();
+  clear();
+  reason.textContent = `${why} Your permissions determine what you can see.`;
+  cancel.hidden = !mayCancel;
+  form.hidden = false;
+  view.hidden = summary.hidden = unchecked.hidden = true;
+  setWaiting(false);
+  form.elements.name.focus();
+}
+
+function setWaiting(isWaiting) {
+  submit.disabled = isWaiting;
+  submit.textContent = isWaiting ? 'Signing in…' : 'Sign in';
+}
+
+// The path names a key or a lock, which the next user may not be allowed to know.
+const dropPath = () => history.replaceState(null, '', `#/${current.name}`);
+
+form.onsubmit = async event => {
+  event.preventDefault();
+  error.replaceChildren();
+  setWaiting(true);
+  const failure = await signIn(form.elements.name.value, form.elements.password.value).catch(failure => failure);
+  setWaiting(false);
+  if (failure && failure.name !== 'AUTH_NOT_ENABLED') {
+    update(error, failure.name === 'AUTH_FAILED' ? 'The user name or the password is wrong.' : [`${failure.message}. `, drawOtherPages()]);
+  } else {
+    showViews();
+  }
+};
+
+cancel.onclick = () => {
+  signOut(); // a sign-in may be in progress
+  showViews();
+};
+
+// The user of a certificate cannot sign out, but can sign in with a password, which has precedence.
+userButton.onclick = async () => {
+  if (!hasPassword()) {
+    showForm(`Your certificate names the user ${user}.`, true);
+    return;
+  }
+  dropPath();
+  showForm('You have signed out of this tab.');
+  if (await needsNoPassword()) {
+    showViews();
+  }
+};
+
+onRejection(() => {
+  if (isSignedIn()) {
+    dropPath();
+  }
+  showForm(hasPassword() ? 'Your password has changed, or your user was deleted.'
+    : user ? 'Your certificate does not name a user of this cluster.' : 'Authentication is enabled on this cluster.');
+});
+
+// The browser keeps a page that was left, with all its variables, for the Back button.
+window.addEventListener('pagehide', () => hasPassword() || !form.hidden ? showForm('Leaving this page has signed you out.') : clear());
+window.addEventListener('pageshow', ({persisted}) => persisted && form.hidden && showViews());
 
 // The target of this link is not a view, so it must not get into the URL.
 document.querySelector('.skip').onclick = event => {
   event.preventDefault();
   view.focus();
 };
-window.addEventListener('hashchange', () => route(true));
-route();
-readCluster(perFrame(drawCluster));
+window.addEventListener('hashchange', () => {
+  if (current) {
+    dismissDialog();
+    route();
+    moveFocus();
+  }
+});
+onProgress(drawCluster);
+showViews();

@@ -3,7 +3,7 @@
 import {readEach} from './api.js';
 import {h, update} from './dom.js';
 import {refresh, repeat} from './poll.js';
-import {count, keyOf, number, textOf} from './text.js';
+import {bytesOf, count, keyOf, matcher, number, pathOf, plainTextOf, textOf} from './text.js';
 
 const PAGE_ROWS = 50;
 
@@ -20,24 +20,21 @@ export const drawTable = (columns, rows, sorted, sort) => h('table', {},
       column.order ? h('button', {onclick: () => sort(column)}, column.name) : column.name)))),
   h('tbody', {}, rows));
 
-// The filter ignores case, and spaces at its ends.
-export const matches = (text, filter) => text.toLowerCase().includes(filter.toLowerCase());
-
 // Shows a list, and reads it again and again until the signal aborts it. The path of the view
-// is the first text of the filter. `list` has:
+// is the text of the filter. `list` has:
 //   title, about   the heading, and a sentence below it
-//   noun           what one item is called
+//   noun           what one item is called; its plural is the name of the view
 //   columns        see drawRow(); the first one gives the first order; a cell gets its item plus `state`
 //   read(filter)   returns {items, note, empty, isPartial}; `note` is shown above the table, and `empty`
 //                  in its place if there are no items; isPartial says that the filter may miss something;
-//                  an item has an `id`, and a `text` for the filter
+//                  an item has an `id`, a `text` for the filter, and optional `ids` that it must match exactly
 //   readRow(item, state)   optional: completes an item that is on the screen
 //   rows(item)     optional: returns the rows of an item, which has `state`
 //   periodMs       optional: the time between two reads
 export function showList(view, path, signal, list) {
   const {title, about, noun, columns, read, readRow, periodMs} = list;
   const rows = list.rows ?? (item => drawRow(columns, item, {key: item.id}));
-  const state = {filter: textOf(keyOf(path)), open: new Set(), toggle, limitOf, moreButton};
+  const state = {filter: plainTextOf(keyOf(path)) ?? textOf(keyOf(path)), open: new Set(), toggle, limitOf, moreButton};
   const growth = new Map();
   let page = 0, sorted = columns[0].order && columns[0];
   let result, failure;
@@ -80,7 +77,8 @@ export function showList(view, path, signal, list) {
 
   // Returns the items that match the filter, and those of them that are on the current page.
   function select(items) {
-    const found = items.filter(({text}) => matches(text, state.filter.trim())).sort(sorted?.order ?? (() => 0));
+    const filter = state.filter.trim(), matches = matcher(filter);
+    const found = items.filter(({text, ids}) => matches(text) || ids?.includes(filter)).sort(sorted?.order ?? (() => 0));
     const last = Math.ceil(found.length / PAGE_ROWS) - 1;
     page = Math.max(Math.min(page, last), 0);
     return {found, last, shown: found.slice(page * PAGE_ROWS, (page + 1) * PAGE_ROWS)};
@@ -110,6 +108,7 @@ export function showList(view, path, signal, list) {
 
   const oninput = event => {
     state.filter = event.target.value;
+    history.replaceState(null, '', `#/${noun}s/${pathOf(bytesOf(state.filter))}`);
     turnTo(0);
   };
   const draw = () => signal.aborted || update(view,
@@ -118,12 +117,12 @@ export function showList(view, path, signal, list) {
       h('input', {type: 'search', id: 'filter', value: state.filter, oninput, autocomplete: 'off', spellcheck: 'false',
                   placeholder: `Filter ${noun}s`, 'aria-label': `Filter ${noun}s`})),
     result?.note && h('p', {key: 'note', class: 'note'}, result.note),
-    h('div', {key: 'list', class: 'card list'}, failure ? h('p', {class: 'empty failure'}, failure.message)
-      : result ? drawItems(result) : h('p', {class: 'empty'}, 'Loading…')));
+    failure && h('p', {key: 'failure', class: 'note failure'}, failure.message),
+    (result || !failure) && h('div', {key: 'list', class: 'card list'}, result ? drawItems(result) : h('p', {class: 'empty'}, 'Loading…')));
 
   draw();
   repeat(signal, async () => {
-    [result, failure] = await readList().then(value => [value], error => [undefined, error]);
+    [result, failure] = await readList().then(value => [value], error => [result, error]);
     draw();
   }, periodMs);
 }

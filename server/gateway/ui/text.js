@@ -9,7 +9,7 @@ export function bytesOf(text) {
   return Array.from(new TextEncoder().encode(text), byte => String.fromCharCode(byte)).join('');
 }
 
-// This matches valid UTF-8, except for what would be invisible: control characters other than tab and
+// This matches valid UTF-8, except for what a text field may change: control characters other than tab and
 // newline, the separators U+2028 and U+2029, and the byte order mark.
 const PRINTABLE = new RegExp(`((?:${[
   /[\t\n\x20-\x7e]+/, /\xc2[\xa0-\xbf]/, /[\xc3-\xdf][\x80-\xbf]/, /\xe0[\xa0-\xbf][\x80-\xbf]/, /\xed[\x80-\x9f][\x80-\xbf]/,
@@ -19,17 +19,34 @@ const PRINTABLE = new RegExp(`((?:${[
 
 const decode = bytes => /[\x80-\xff]/.test(bytes) ? utf8.decode(Uint8Array.from(bytes, c => c.charCodeAt(0))) : bytes;
 
-// Returns bytes as [{text, isEscape}...]. Each byte that is not printable becomes the escape \xNN.
-export const partsOf = bytes => bytes.split(PRINTABLE)
-  .map((part, i) => i % 2 ? {text: decode(part), isEscape: false} : {text: part.replace(/./gs, hex), isEscape: true})
-  .filter(({text}) => text !== '');
+// This matches the characters that have no shape, or that look like a space. The joiners of an emoji have a
+// visible effect.
+const EMOJI_JOINER = /(?<=[\p{Extended_Pictographic}\p{Emoji_Modifier}]\ufe0f?)(?:\u200d|\ufe0f)/u;
+const INVISIBLE = new RegExp(
+  `((?:(?!${EMOJI_JOINER.source}|[ \u3000])[\\p{Cf}\\p{Zs}\\p{Default_Ignorable_Code_Point}])+)`, 'u');
+
+const escapeOf = bytes => ({text: bytes.replace(/./gs, hex), size: bytes.length, isEscape: true});
+
+const splitInvisible = bytes => !/[\x80-\xff]/.test(bytes) ? {text: bytes, size: bytes.length}
+  : decode(bytes).split(INVISIBLE).map((text, i) => i % 2 ? escapeOf(bytesOf(text)) : {text, size: bytesOf(text).length});
+
+// Returns bytes as [{text, size, isEscape}...]. Each byte that cannot be seen becomes the escape \xNN.
+export const partsOf = bytes =>
+  bytes.split(PRINTABLE).flatMap((part, i) => i % 2 ? splitInvisible(part) : escapeOf(part)).filter(({size}) => size > 0);
 
 // Returns the beginning of the bytes, with at most n parts.
-export const firstParts = (bytes, n) => bytes.split(PRINTABLE).filter(Boolean).slice(0, n).join('');
+export const firstParts = (bytes, n) => bytes.slice(0, partsOf(bytes).slice(0, n).reduce((sum, {size}) => sum + size, 0));
 
-// Returns a name as one line, with the escapes of pawlctl.
+// Returns a name as one line, with the escapes of pawlctl. A space at either end is escaped too.
 export const textOf = bytes =>
-  partsOf(bytes).map(({text, isEscape}) => isEscape ? text : text.replace(/[\t\n]|\\(?=x)/g, hex)).join('');
+  partsOf(bytes).map(({text, isEscape}) => isEscape ? text : text.replace(/[\t\n]|\\(?=x)/g, hex)).join('').replace(/^ | $/g, hex);
+
+// Returns a function that tells whether a text contains the filter, ignoring case. The filter may have
+// a name as it is stored, or as textOf() shows it.
+export function matcher(filter) {
+  const forms = [filter, textOf(bytesOf(filter)), textOf(bytesOf(filter.toLowerCase()))].map(form => form.toLowerCase());
+  return text => forms.some(form => text.toLowerCase().includes(form));
+}
 
 // Returns undefined unless all bytes are printable.
 export const plainTextOf = bytes => bytes.replace(PRINTABLE, '') === '' ? decode(bytes) : undefined;

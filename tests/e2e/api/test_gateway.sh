@@ -79,12 +79,10 @@ responds "a file that the web UI does not have" $'404 page not found\n 404' /ui/
 tag=$(curl -sI "http://$server/ui/main.js" | tr -d '\r' | sed -n 's/^ETag: //p')
 check_equal "a known file is not sent again" $'304\nContent-Type: text/javascript; charset=utf-8' \
     "$(fields /ui/main.js -H "If-None-Match: W/$tag")"
-ui_connects_to() { # N members: those that have client URLs
-    [ "$(curl -sI "http://$server/ui/" | sed -n 's/^Content-Security-Policy:.*connect-src//p' |
-        grep -o 'http://127.0.0.1:[0-9]*' | wc -l)" -eq "$1" ]
-}
-check "the web UI may connect to all members" until_true ui_connects_to 3
-check "and learns their addresses" prints_line 'clientUrls = \[("http://127.0.0.1:[0-9]+",){3}\];' request /ui/flags.js
+check "the web UI may connect only to its own origin" \
+    prints_line "^Content-Security-Policy: .*connect-src 'self'.$" curl -sI "http://$server/ui/"
+check "it learns the addresses of all members" \
+    until_true prints_line 'clientUrls = \[("http://127.0.0.1:[0-9]+",){3}\];' request /ui/flags.js
 
 # ---- streams -----------------------------------------------------------------
 

@@ -39,9 +39,9 @@ check "the audit log names the client" until_true grep -q '"client":"unix"' n1.l
 check "the port in the name of a socket is not a trusted origin" \
     prints_line "not allowed by --cors" curl -sS "http://$tcp1/v3/kv/range" -d '{"key":"aw=="}' \
     -H 'Origin: http://localhost:2379'
-check "the web UI may connect to the members" \
-    until_true prints_line "connect-src.*$tcp2" curl -sSi "http://$tcp1/ui/"
-check "but not to their sockets" prints_no_line "connect-src.*unix" curl -sSi "http://$tcp1/ui/"
+check "the web UI links to the members" \
+    until_true prints_line "clientUrls.*$tcp2" curl -sS "http://$tcp1/ui/flags.js"
+check "but not to their sockets" prints_no_line "clientUrls.*unix" curl -sS "http://$tcp1/ui/flags.js"
 
 # ---- the file --------------------------------------------------------------------------
 another() {
