@@ -453,7 +453,8 @@ static void check_alarms(struct health_check *c)
                  alarms[i].type == ETCDSERVERPB__ALARM_TYPE__CORRUPT
                      ? "CORRUPT"
                      : "NOSPACE",
-                 name_of(c, alarms[i].member)),
+                 alarms[i].member == 0 ? "the cluster"
+                                       : name_of(c, alarms[i].member)),
             "An operator raised this alarm, and the cluster is rejecting "
             "writes. Run 'pawlctl alarm disarm' to clear it.");
     }
