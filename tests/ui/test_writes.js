@@ -2,8 +2,8 @@
 //
 // CLUSTER is a directory of scripts/cluster.bash with n1, n2 and n3, which run with --ui-write.
 'use strict';
-const {beginEdit, call, check, countIs, encode, equal, goTo, put, runTests, shows, test, texts, untilAllServe, urlOf, whilePaused} =
-  require('./suite.js');
+const {beginEdit, call, check, countIs, ctl, encode, equal, goTo, put, runTests, shows, test, texts, untilAllServe, untilTrue,
+       urlOf, whilePaused} = require('./suite.js');
 
 const grant = async ID => (await call('lease/grant', {TTL: '600', ID})).ID;
 const idOf = lease => BigInt(lease).toString(16).padStart(16, '0');
@@ -71,49 +71,76 @@ async function testLockKeys(page) {
 }
 
 async function testLeases(page) {
-  const [a, b] = [await grant(), await grant()];
-  const cases = [ // the lease at first, the lease of the later change, and what the dialog says
-    [undefined, undefined, []],
-    [undefined, b, [`The key will be detached from lease ${idOf(b)}, and become permanent.`]],
-    [a, undefined, [`The key will be attached to lease ${idOf(a)}, and is deleted when that lease ends.`]],
-    [a, a, [`The key stays attached to lease ${idOf(a)}, and is deleted when that lease ends.`]],
-    [a, b, [`The key will move from lease ${idOf(b)} to lease ${idOf(a)}, and is deleted when that lease ends.`]],
+  const [a, b, none, deleted] = [await grant(), await grant(), undefined, Symbol()];
+  const until = lease => `lease ${idOf(lease)}, and is deleted when that lease ends.`;
+  const cases = [ // the lease at first, after the later change and in the end, and what the dialog says
+    ['a permanent key stays so', none, none, none, []],
+    ['a key that was permanent loses its lease', none, b, none, [`The key loses its lease ${idOf(b)}, and becomes permanent.`]],
+    ['a deleted permanent key is permanent again', none, deleted, none, []],
+    ['a key that has become permanent stays so', a, none, none, ['The key stays permanent, although it had a lease before.']],
+    ['a key keeps its only lease', a, a, a, [`The key keeps its ${until(a)}`]],
+    ['a key keeps its newer lease', a, b, b, [`The key keeps its ${until(b)}`]],
+    ['a deleted key gets its old lease', a, deleted, a, [`The key gets back its old ${until(a)}`]],
   ];
-  for (const [i, [first, later, note]] of cases.entries()) {
-    await testOn(page, `Revert and Overwrite restore the lease: ${note[0]?.replace(/ \w{16}/g, '') ?? 'there is none'}`, async () => {
-      const key = `leased${i}`;
-      await put(key, 'good', first);
-      await beginRevert(page, key, await write(key, 'bad', later));
+  for (const [i, [name, first, later, last, note]] of cases.entries()) {
+    await testOn(page, `with Revert, Overwrite and pawlctl revert, ${name}`, async () => {
+      const key = `leased${i}`, change = () => later === deleted ? remove(key) : write(key, 'bad', later);
+      const good = await write(key, 'good', first);
+      await beginRevert(page, key, await change());
       equal(await notes(page), note);
       await press(page, 'Revert');
-      await shows(page, 'good');
-      equal(await stored(key), ['good', first]);
+      await closed(page);
+      equal(await stored(key), ['good', last]);
+
+      await change();
+      ctl(`revert ${key} --to ${good}`);
+      equal(await stored(key), ['good', last]);
+
+      await put(key, 'opened', first);
+      await shows(page, 'opened');
       await beginEdit(page, key, 'mine');
-      await put(key, 'theirs', later);
+      await change();
       await press(page, 'Save');
       await says(page, 'has changed');
       equal(await notes(page), note);
-      await press(page, 'Overwrite');
+      await press(page, later === deleted ? 'Create' : 'Overwrite');
       await closed(page);
-      equal(await stored(key), ['mine', first]);
+      equal(await stored(key), ['mine', last]);
     });
   }
-  await testOn(page, 'a change of only the lease is shown, and can be reverted', async () => {
+  await testOn(page, 'a change of only the lease can be reverted only if the key was permanent', async () => {
     await put('same', 'value');
     await beginRevert(page, 'same', await write('same', 'value', a));
     await page.waitForSelector('dialog :text("Only the lease differs.")');
     await press(page, 'Revert');
     await closed(page);
     equal(await stored('same'), ['value', undefined]);
+    await put('same', 'value', a);
+    for (const lease of [b, none]) {
+      equal(await (await openRevision(page, 'same', await write('same', 'value', lease))).locator('button').count(), 0);
+    }
   });
-  await testOn(page, 'a revert to a lease that has ended fails, and says so', async () => {
-    await put('ended', 'leased', b);
-    const revision = await write('ended', 'permanent');
-    await call('lease/revoke', {ID: b});
-    await beginRevert(page, 'ended', revision);
+  await testOn(page, 'a key with a TTL can be reverted after its old lease has ended, but not after its deletion', async () => {
+    const putWithTtl = async value => ctl(`put ttl ${value} --ttl 1h`) && pairOf('ttl');
+    const hasEnded = ID => untilTrue('the lease ends', async () => (await call('lease/timetolive', {ID})).TTL === '-1');
+    const old = await putWithTtl('good'), {lease, mod_revision: revision} = await putWithTtl('bad');
+    await hasEnded(old.lease);
+    await beginRevert(page, 'ttl', revision);
     await press(page, 'Revert');
-    await says(page, `Lease ${idOf(b)} no longer exists. Nothing was written.`);
-    equal(await stored('ended'), ['permanent', undefined]);
+    await shows(page, 'good');
+    equal(await stored('ttl'), ['good', lease]);
+
+    await beginEdit(page, 'ttl', 'mine');
+    const deletion = await remove('ttl'), refusal = `The key’s old lease ${idOf(lease)} has ended. Nothing was written.`;
+    await hasEnded(lease);
+    await press(page, 'Save');
+    await press(page, 'Create');
+    await says(page, refusal);
+    await press(page, 'Cancel');
+    await beginRevert(page, 'ttl', deletion);
+    await press(page, 'Revert');
+    await says(page, refusal);
+    equal(await stored('ttl'), undefined);
   });
 }
 

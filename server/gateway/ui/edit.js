@@ -26,9 +26,12 @@ export const changeButtons = pair => mayWrite && (isLockKey(pair)
     : hint('This value cannot be edited here, because a text field would change its carriage returns or unprintable bytes.'),
   h('button', {class: 'danger', onclick: () => remove(pair)}, 'Delete')));
 
-// `now` is the newest version of the key, and `target` is the version to go back to. As with `pawlctl revert`,
-// the key gets the value and the lease of the target.
-const mayRevert = (now, target) => mayWrite && exists(target) && !isSame(now, target) && !isLockKey(now) && !isLockKey(target);
+// Returns the version that results if the newest version, `now`, goes back to `target`. As with `pawlctl revert`,
+// a key that was permanent becomes so again. Any other keeps its present lease, or gets the old one if it is deleted.
+const restored = (now, target) => ({...target, lease: target.lease !== '0' && exists(now) ? now.lease : target.lease});
+
+const mayRevert = (now, target) =>
+  mayWrite && exists(target) && !isSame(now, restored(now, target)) && !isLockKey(now) && !isLockKey(target);
 
 // The button has a key, so that one with the focus never gets another meaning.
 export const revertButton = (name, now, target) =>
@@ -47,7 +50,7 @@ export const breakButton = (name, lockKey, owner) => mayWrite &&
 const problem = (message, fields) => Object.assign(new Error(message), fields);
 
 const send = (path, message, attempt = {}) => call(path, message).catch(failure => {
-  throw failure.name === 'LEASE_NOT_FOUND' ? problem(`Lease ${leaseIdOf(attempt.lease)} no longer exists`, {isFinal: true})
+  throw failure.name === 'LEASE_NOT_FOUND' ? problem(`The key’s old lease ${leaseIdOf(attempt.lease)} has ended`, {isFinal: true})
     : failure.outcome === 'not-applied' ? failure : problem(failure.message, {attempt});
 });
 
@@ -152,13 +155,13 @@ function ask(title, content, action, submit) {
 const valueField = text => h('textarea', {rows: 10, spellcheck: 'false'}, text);
 const valueLabel = field => h('label', {}, h('span', {}, 'Value ', hint('(line breaks are stored as LF)')), field);
 
-// Says what a put with this lease does to the version `now`, unless the key is permanent and stays so.
-function drawLease(now, lease) {
-  const old = leaseOf(now), id = leaseIdOf(lease), oldId = leaseIdOf(old);
-  const change = lease === old ? `stays attached to lease ${id}`
-    : old === '0' ? `will be attached to lease ${id}` : `will move from lease ${oldId} to lease ${id}`;
-  return (lease !== '0' || old !== '0') && h('p', {class: 'note warn'}, lease === '0'
-    ? `The key will be detached from lease ${oldId}, and become permanent.` : `The key ${change}, and is deleted when that lease ends.`);
+// Says what restored() does to the lease, unless neither version has one.
+function drawLease(now, target) {
+  const {lease} = restored(now, target);
+  const text = lease !== '0' ? `${exists(now) ? 'keeps its' : 'gets back its old'} lease ${leaseIdOf(lease)}, and is deleted when that lease ends`
+    : leaseOf(now) !== '0' ? `loses its lease ${leaseIdOf(now.lease)}, and becomes permanent`
+      : target.lease !== '0' && 'stays permanent, although it had a lease before';
+  return text && h('p', {class: 'note warn'}, `The key ${text}.`);
 }
 
 function create() {
@@ -172,34 +175,31 @@ function create() {
   });
 }
 
-// After a conflict, the draft can replace the other change. Like a revert, that restores the lease which
-// the key had when it was opened.
+// After a conflict, the draft can replace the other change, like a revert to the version that was opened.
 function edit(pair) {
-  const value = valueField(plainTextOf(pair.value)), note = h('div', {}, drawLease(pair, pair.lease));
+  const value = valueField(plainTextOf(pair.value)), note = h('div', {}, drawLease(pair, pair));
   let base = pair;
   ask(`Edit ${textOf(pair.key)}`, [valueLabel(value), note], 'Save', (doubts, button) =>
-    write(base, {value: bytesOf(value.value), lease: exists(base) ? pair.lease : '0'}, doubts).catch(failure => {
+    write(base, {...restored(base, pair), value: bytesOf(value.value)}, doubts).catch(failure => {
       if (!failure.conflict || isLockKey(failure.conflict.now)) {
         throw failure;
       }
       const message = base === pair ? failure.message : 'The key has changed again';
       base = failure.conflict.now;
-      update(note, exists(base) ? drawLease(base, pair.lease) : h('p', {class: 'note'}, 'You can create the key again, without a lease.'));
+      update(note, drawLease(base, pair));
       button.textContent = exists(base) ? 'Overwrite' : 'Create';
       throw problem(message, {conflict: failure.conflict});
     }));
 }
 
 function revert(now, target) {
-  ask(`Revert ${textOf(target.key)}?`, [
-    h('p', {}, `This restores the key as it was at revision ${target.revision}, as a new revision.`),
-    drawDifference(now, target),
-    drawLease(now, target.lease),
-  ], 'Revert', doubts => write(now, target, doubts));
+  const about = h('p', {}, `This restores the value from revision ${target.revision}, as a new revision.`);
+  ask(`Revert ${textOf(target.key)}?`, [about, drawDifference(now, target), drawLease(now, target)],
+      'Revert', doubts => write(now, restored(now, target), doubts));
 }
 
 function remove(pair) {
-  const limit = pair.lease === '0' ? '' : `, or lease ${leaseIdOf(pair.lease)} ends`;
+  const limit = pair.lease === '0' ? '' : `, or lease ${leaseIdOf(pair.lease)} ends. The lease of a put with a TTL ends with its key`;
   ask(`Delete ${textOf(pair.key)}?`, h('p', {}, `You can restore the key from its history until that history is compacted${limit}.`),
       'Delete', doubts => write(pair, {deleted: true}, doubts));
 }
