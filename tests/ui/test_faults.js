@@ -95,6 +95,24 @@ async function testOverdue(page) {
     await areHealthy([page]);
     equal(await isMarked(), false);
   });
+  await test('a read is not overdue because the page itself was busy, as it is while it draws a large value', async () => {
+    await page.reload(); // the page forgets the slow reads above
+    await areHealthy([page]);
+    equal(await page.evaluate(list => new Promise(resolve => {
+      const {fetch} = window;
+      window.fetch = async (url, options) => {
+        if (!url.pathname.endsWith('/member/list')) {
+          return fetch(url, options);
+        }
+        window.fetch = fetch;
+        await Promise.resolve(); // the page starts its timers first
+        for (const end = performance.now() + 2000; performance.now() < end;);
+        await new Promise(resume => setTimeout(resume, 10)); // the timers that are due run before the response
+        resolve(document.getElementById('summary').textContent);
+        return Response.json(list);
+      };
+    }), await call('cluster/member/list', {})), 'Healthy');
+  });
   await test('a link that is always slow is not called overdue', async () => {
     await page.route('**/member/list', route => sleep(1000).then(() => route.continue()).catch(() => {}));
     await page.reload();

@@ -3,11 +3,11 @@
 import {h, setClock, timeAgo} from './dom.js';
 import {drawLinks} from './links.js';
 import {call, hasPassword, loginTime, user} from './login.js';
-import {recheck, repeat, reportProgress} from './poll.js';
+import {recheck, repeat, reportProgress, sleep} from './poll.js';
 import {drawRow, drawTable} from './table.js';
 import {count, idOf, milliseconds, number, size} from './text.js';
 
-const READS_KEPT = 60;
+const READS_KEPT = 60, STEP_MS = 100;
 // Together, these two times bound how long a member can hang before the page says so.
 const PROBE_PAUSE_MS = 500, OVERDUE_MS = 750;
 
@@ -35,15 +35,18 @@ export function readCluster(signal) {
 
 const usualReadMs = () => cluster.readsMs.toSorted((a, b) => a - b)[cluster.readsMs.length >> 1];
 
+// Returns true if the read takes longer than `ms`. Counting steps leaves out the time in which the page itself is busy.
+const outlasts = async (read, ms) => ms <= 0 || !await Promise.race([read, sleep(Math.min(ms, STEP_MS))]) && outlasts(read, ms - STEP_MS);
+
 // The list comes from a linearizable read, so it also shows whether the views can be current.
 async function readMembers(signal) {
   const start = performance.now(), hadFailed = cluster.failure !== undefined;
-  const timer = setTimeout(() => {
+  const read = call('cluster/member/list', {linearizable: true}).then(value => [value], error => [undefined, error]);
+  if (await outlasts(read, OVERDUE_MS + 2 * (usualReadMs() ?? 0))) { // a link that is always slow raises no alarm
     cluster.isOverdue ||= !signal.aborted;
     reportProgress();
-  }, OVERDUE_MS + 2 * (usualReadMs() ?? 0)); // a link that is always slow raises no alarm
-  const [list, failure] = await call('cluster/member/list', {linearizable: true}).then(value => [value], error => [undefined, error]);
-  clearTimeout(timer);
+  }
+  const [list, failure] = await read;
   Object.assign(cluster, {failure, isOverdue: false});
   if (failure) {
     reportProgress();
@@ -123,8 +126,7 @@ export const leader = () => cluster.members.find(m => m.ID === newest()?.stats.l
 
 const lagOf = member => leader()?.stats?.lags?.find(({member: id}) => id === member.ID);
 
-// Returns the number of entries by which a member lags, or undefined if the leader has not reported
-// it.
+// Returns the number of entries by which a member lags, or undefined if the leader has not reported it.
 const lag = member => lagOf(member) && !lagOf(member).is_unknown ? Number(lagOf(member).entries ?? 0) : undefined;
 
 function lagText(member) {

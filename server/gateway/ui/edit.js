@@ -204,8 +204,7 @@ function remove(pair) {
       'Delete', doubts => write(pair, {deleted: true}, doubts));
 }
 
-// The request has the holder's token, so a client that has acquired the lock meanwhile keeps
-// it.
+// The request has the holder's token, so a client that has acquired the lock meanwhile keeps it.
 function breakLock(name, {key, token}, owner) {
   const reason = h('input', {required: true});
   ask(`Break ${name}?`, [

@@ -1,5 +1,4 @@
-// history.js - shows the value of a key and its changes, and follows them while the view is
-// open.
+// history.js - shows the value of a key and its changes, and follows them while the view is open.
 
 import {changes, range} from './api.js';
 import {drawDifference, drawValue, exists} from './diff.js';
