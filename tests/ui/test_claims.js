@@ -108,13 +108,17 @@ const testHiddenTab = () => test('a tab that was really hidden marks its value u
     await until(() => document.querySelector('.value')?.textContent === 'old' && document.getElementById('unchecked').hidden);
     await openTab('about:blank');
     await until(() => document.hidden);
-    await tab.evaluate(() => { // this records, after each frame, how the old value is presented
+    await tab.evaluate(() => { // this records how each frame presents the old value
       window.marks = new Set();
-      const record = () => {
+      const beforePaint = new ResizeObserver(() => { // it runs after all callbacks of requestAnimationFrame()
         if (document.querySelector('.value').textContent === 'old' && !document.querySelector('.detail .failure')) {
           window.marks.add(document.getElementById('unchecked').checkVisibility());
         }
-        requestAnimationFrame(() => setTimeout(record));
+      });
+      const record = () => {
+        beforePaint.disconnect();
+        beforePaint.observe(document.body);
+        requestAnimationFrame(record);
       };
       document.addEventListener('visibilitychange', record);
     });
