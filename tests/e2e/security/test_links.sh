@@ -108,7 +108,7 @@ start_over
 mv one.data/member/raft.db* .
 check "so can one that has a WAL" quietly restore data one.data/member/state.db
 start_over
-check "a state.db is never restored without its WAL" exits_with 1 state.db-wal \
+check "a state.db is never restored without its WAL" exits_with 1 "whole directory" \
     in_container pawld --data-dir data --restore-from one.data/member/state.db
 start_over
 check "a pipe can be restored" quietly restore data <(cat backup)
