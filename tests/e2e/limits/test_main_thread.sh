@@ -45,7 +45,7 @@ check "users are added" cluster_enable_auth
 (cd "$PAWL_CERTS" && quietly ctl cert renew server.crt)
 cluster_kill "$dir" n1 HUP
 until_true metric_is pawl_value_cache_bytes 0
-for command in "get cold" "get cold --rev 3" "history cold" "lock l true" "endpoint status" \
+for command in "get cold" "get cold --rev 3" "history cold" "lock l -- true" "endpoint status" \
     "endpoint hashkv" "compaction --physical 4" defrag "snapshot save $dir/backup.db"; do
     # shellcheck disable=SC2086 # words
     check "$command" quietly ctl $command

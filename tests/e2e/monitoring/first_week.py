@@ -64,7 +64,7 @@ class Cluster:
         if name == "pawl_last_backup_timestamp_seconds":
             own = BACKUPS[self.names.index(member) :: len(self.names)]
             return max([0] + [self.unix_time(t) for t in own if started <= t <= now])
-        if "expiry" in name and labels["file"].endswith("server.crt"):
+        if "expiry" in name and labels.get("file", "").endswith("server.crt"):
             return self.unix_time(now // RENEWAL * RENEWAL + DAY)
         if name.endswith("_bucket"):  # each fsync and each round trip takes 20 ms
             return 60 * (now - started) if float(labels["le"]) >= 0.02 else 0

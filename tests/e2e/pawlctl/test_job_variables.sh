@@ -87,7 +87,7 @@ END
 
 for name in pawlctl etcdctl; do
     check "$name starts no job if its own variables conflict" \
-        fails_with "$conflict" run_with P=p,E=s "$name" lock job true
+        fails_with "$conflict" run_with P=p,E=s "$name" lock job -- true
     check "$name does not choose between endpoints and an SRV domain" \
         fails_with "PAWLCTL_ENDPOINTS and ETCDCTL_DISCOVERY_SRV" \
         at production env ETCDCTL_DISCOVERY_SRV=cluster.invalid "$dir/$name" get name
