@@ -34,7 +34,7 @@ all_read_and_lock() {
     for i in 0 1 2; do
         via "$i" get k &
         pids+=($!)
-        via "$i" lock --ttl 60 --timeout 20s "lock$i" true &
+        via "$i" lock --ttl 60 --timeout 20s "lock$i" -- true &
         pids+=($!)
     done
     for i in "${pids[@]}"; do
