@@ -52,6 +52,11 @@ void exit_unstarted(struct pawld *p, enum start_status status)
         log_split_brain(p->options.member_dir);
         exit(EXIT_OTHER_DATA);
     }
+    if (status == START_HAS_LEADER) {
+        /* A service manager must not retry until that leader is unreachable. */
+        log_line(LOG_ERROR, "%s", start_error(p->start));
+        exit(EXIT_OTHER_DATA);
+    }
     if (status == START_FAILED) {
         log_die("%s", start_error(p->start));
     }

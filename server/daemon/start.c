@@ -765,7 +765,7 @@ static enum start_status continue_asking(struct start *s)
         const struct identify_call *call = &s->round->calls[i];
 
         if (call->response != nullptr && call->response->has_data) {
-            return fail(
+            set_error(
                 s, mem_printf(
                        "--force-new-cluster: %s is a member of cluster "
                        "%" PRIx64 ", which has a leader, so a new cluster "
@@ -774,6 +774,7 @@ static enum start_status continue_asking(struct start *s)
                        "To use the data in a separate cluster, restore it; see "
                        "docs/recover/recovery.md",
                        call->address, call->response->cluster));
+            return START_HAS_LEADER;
         }
     }
     if (s->round->n_open > 0 && clock_ms() - s->asked_ms < wait_ms) {

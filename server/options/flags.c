@@ -339,7 +339,7 @@ static const char exit_statuses[] =
 "      empty data directory\n"
 "   4  the member previously used a different data directory, another process\n"
 "      has the same member ID, or the member stopped to prevent a split brain:\n"
-"      keep this directory, and put the correct one back; see\n"
+"      keep this directory, and follow the last line of the log; see\n"
 "      docs/recover/split-brain.md\n"
 "   5  the member's state has diverged from the majority: restart the member\n"
 "      to rebuild its state\n"

@@ -11,8 +11,8 @@ quietly ctl put key old
 quietly at n1 ctl snapshot save "$dir/backup"
 mapfile -t command <"$dir/n1.command"
 alone=(--initial-cluster "$(cut -d, -f1 "$dir/members")")
-is_refused() {
-    exits_with 1 'cluster: 127.0.0.1:* which has a leader' bounded "${command[@]}" --force-new-cluster "$@"
+is_refused() { # After status 1, systemd would retry until the leader happens to be unreachable.
+    exits_with 4 'cluster: 127.0.0.1:* which has a leader' bounded "${command[@]}" --force-new-cluster "$@"
 }
 
 # ---- beside a quorum -------------------------------------------------------------------
