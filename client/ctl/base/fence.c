@@ -149,7 +149,7 @@ int ctl_check_other_locks(struct ctl *ctl)
 {
     int code;
 
-    if (!ctl->needs_enclosing_locks) {
+    if (!ctl->needs_enclosing_locks || ctl->options.dry_run) {
         return CTL_OK;
     }
     code = check_lock(ctl, VARIABLE);

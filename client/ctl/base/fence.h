@@ -28,7 +28,7 @@ void ctl_export_fence(struct ctl *ctl, const struct pawl_lock_result *lock);
  * prepare() of a subcommand that writes keys. */
 int ctl_prepare_fence(struct ctl *ctl);
 /* Fails unless the locks other than ctl_fence() are still held. It makes one
- * request for each. */
+ * request for each, and none in a dry run. */
 int ctl_check_other_locks(struct ctl *ctl);
 const struct pawl_fence *ctl_fence(const struct ctl *ctl); /* NULL: none */
 

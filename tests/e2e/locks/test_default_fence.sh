@@ -135,6 +135,7 @@ check "--fenced=false opts out" is_applied lock job -- pawlctl lock inner -- paw
 check "a daemon that was left behind is not fenced" is_applied lock job --leave-daemons -- pawlctl put /app/k 5
 check "nor is a write under the name etcdctl" is_applied lock job -- ./etcdctl put /app/k 6
 check "a read is not fenced" is_applied lock job -- pawlctl get /app/k
+check "nor is a dry run" is_applied lock job -- pawlctl lock inner -- pawlctl import keys.json --dry-run
 
 # ---- if pawlctl cannot decide, it does not write ----------------------------------------
 
