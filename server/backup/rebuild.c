@@ -20,6 +20,7 @@
 
 #include "proto/base/backup.h"
 #include "proto/base/bytes.h"
+#include "proto/base/writeback.h"
 #include "server/backup/import.h"
 #include "server/backup/unpack.h"
 #include "server/base/files.h"
@@ -28,7 +29,8 @@
 #include "server/state/lock.h"
 #include "server/statedb/dump.h"
 
-#define TRANSACTION_BYTES ((size_t)16 << 20)
+/* This much is copied even to a disk that is nearly full. */
+#define UNCHECKED_BYTES ((size_t)16 << 20)
 #define PROGRESS_MS 2000
 /* The highest revision or version that a restore accepts. These numbers only
  * rise, so the limit leaves ample headroom below INT64_MAX. */
@@ -49,6 +51,7 @@ struct rebuild {
     const char *file;   /* the source, or its unpacked copy */
     const char *target; /* the path of the database that is being written */
     struct statedb *db;
+    int fd;                 /* the target, opened again for writeback_pace() */
     struct changeset *rows; /* rows that are not written yet */
     int64_t revision, compacted;
     uint64_t digest; /* the digest of the rows so far; see struct rebuilt */
@@ -111,9 +114,27 @@ static void write_rows(struct rebuild *r)
     if (statedb_write(r->db, &c, 1) != STATEDB_OK) {
         log_die("restore: %s", statedb_error(r->db));
     }
+    if (writeback_pace(r->fd) != 0) {
+        log_die("restore: cannot write %s: %s", r->target, strerror(errno));
+    }
     r->bytes += c->bytes;
     changeset_free(c);
     r->rows = changeset_new();
+}
+
+static void open_draft(struct rebuild *r)
+{
+    char error[512];
+
+    if (statedb_open_draft(r->target, r->options->cluster_id,
+                           r->options->member_id, &r->db, error,
+                           sizeof(error)) != STATEDB_OK) {
+        log_die("restore: %s", error);
+    }
+    r->fd = open(r->target, O_RDWR | O_CLOEXEC);
+    if (r->fd < 0) {
+        log_die("restore: cannot open %s: %s", r->target, strerror(errno));
+    }
 }
 
 /* Turn the draft into an ordinary state.db, which is durable. */
@@ -125,6 +146,7 @@ static void reopen(struct rebuild *r)
         log_die("restore: %s", statedb_error(r->db));
     }
     statedb_close(r->db);
+    close(r->fd);
     if (statedb_open(r->target, nullptr, r->options->cluster_id,
                      r->options->member_id, &r->db, error,
                      sizeof(error)) != STATEDB_OK) {
@@ -140,7 +162,8 @@ static void check_space(const struct rebuild *r)
     char error[512];
 
     /* Twice the size covers SQLite's overhead for small rows. */
-    if (!files_have_space(r->target, 2 * r->rows->bytes, error,
+    if (r->bytes + r->rows->bytes >= UNCHECKED_BYTES &&
+        !files_have_space(r->target, 2 * r->rows->bytes, error,
                           sizeof(error))) {
         log_die("restore: the disk containing %s is nearly full after copying "
                 "%" PRIu64 " MiB (file size: %" PRIu64
@@ -149,10 +172,12 @@ static void check_space(const struct rebuild *r)
     }
 }
 
+/* The rows are written while they are still in the CPU's cache, and the disk
+ * works while the next ones are read. */
 static void add_row(struct rebuild *r, const struct changeset_row *row)
 {
     r->digest += changeset_append(r->rows, row, RESTORED_INDEX);
-    if (r->rows->bytes >= TRANSACTION_BYTES) {
+    if (r->rows->bytes >= WRITEBACK_BYTES) {
         check_space(r);
         write_rows(r);
         report_progress(r);
@@ -528,12 +553,8 @@ struct rebuilt rebuild_state(const struct options *o, const char *path)
                         .leases = leases_new(),
                         .reported_ms = clock_ms()};
     enum bootstrap_skip skip = BOOTSTRAP_SKIP_NONE;
-    char error[512];
 
-    if (statedb_open_draft(path, o->cluster_id, o->member_id, &r.db, error,
-                           sizeof(error)) != STATEDB_OK) {
-        log_die("restore: %s", error);
-    }
+    open_draft(&r);
     read_source(&r);
     check_number(&r, "the revision", r.revision);
     check_number(&r, "the compaction revision",

@@ -365,6 +365,14 @@ static const char *long_key(size_t size, const char *end)
     return key;
 }
 
+TEST(file_of_a_few_megabytes_is_restored_on_a_nearly_full_disk)
+{
+    for (int64_t revision = 2; revision < 400; revision++) {
+        add_change(revision, 0, long_key(KV_KEY_BYTES_MAX, ""), revision, 0);
+    }
+    ck_assert_int_eq(kv_revision(restore(true)), 399);
+}
+
 TEST(large_file_is_restored_only_if_it_does_not_fill_the_disk)
 {
     char *error;
