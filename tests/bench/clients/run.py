@@ -83,7 +83,7 @@ ROWS = [
     Row("put", ANY, "put", FEW, 20, "calls"),
     Row("threads", LIBRARIES, "threads", FEW, 10, "calls"),
     Row("lock", LIBRARIES, "lock", FEW, 5, "calls"),
-    *(Row(f"{phase}-locks", LIBRARIES, phase, FEW, 500, "calls") for phase in LOCK_PHASES),
+    Row("locks", LIBRARIES, "locks", FEW, 500, "calls"),
     Row("views", VIEWS, "view", FEW, 30, "calls"),
     Row("prefix-10", ANY, "prefix", FEW, 30, "calls"),
     Row("prefix", ANY, "prefix", MANY),
@@ -131,6 +131,7 @@ CLIENTS = {
 }
 TRANSACTION_KEYS = 128  # etcd's limit
 Times = tuple[float, float, float]  # wall time, and CPU time of client and servers, in seconds
+Round = dict[str, Times]  # by the suffix of the row's name, which only a row with phases has
 
 
 def cpu_time(pid: int) -> float:
@@ -169,7 +170,7 @@ class Side:
         after = clocks()
         return after[0] - before[0], after[1] - before[1], after[2] - before[2]
 
-    def run_command(self, row: Row) -> Times:
+    def run_command(self, row: Row) -> Round:
         scratch = tempfile.mkdtemp(dir=self.cluster.directory)
         backup = self.cluster.directory / "backup"
         names = {
@@ -204,7 +205,7 @@ class Side:
 
         times = self.measure(watch if words[0] == "watch" else run, cpu_time_of_ended_children)
         shutil.rmtree(scratch)
-        return times
+        return {"": times}
 
     @contextlib.contextmanager
     def worker(self, command: list[str], row: Row) -> Iterator[tuple[int, Callable[..., None]]]:
@@ -227,7 +228,7 @@ class Side:
                 p.kill()
 
     @contextlib.contextmanager
-    def prepare(self, command: list[str], row: Row) -> Iterator[Callable[[], Times]]:
+    def prepare(self, command: list[str], row: Row) -> Iterator[Callable[[], Round]]:
         """Yield a function that measures one round of a row in a worker."""
 
         def start() -> None:
@@ -235,7 +236,7 @@ class Side:
                 do("get", 1)
 
         if row.operation == "start":
-            yield lambda: self.measure(start, cpu_time_of_ended_children)
+            yield lambda: {"": self.measure(start, cpu_time_of_ended_children)}
             return
         with self.worker(command, row) as (pid, do):
 
@@ -244,13 +245,19 @@ class Side:
                     return self.measure(lambda: time.sleep(KEEP_S), lambda: cpu_time(pid))
                 return self.measure(lambda: do(operation, row.calls), lambda: cpu_time(pid))
 
-            def measure_phase() -> Times:
-                phases = [p for p in LOCK_PHASES if p != "keep" or row.operation == "keep"]
-                return {phase: measure(phase) for phase in phases}[row.operation]
-
             if row.operation == "change":
                 do("view", 1)
-            yield measure_phase if row.operation in LOCK_PHASES else lambda: measure(row.operation)
+            if row.operation == "locks":
+                yield lambda: {f"-{phase}": measure(phase) for phase in LOCK_PHASES}
+            else:
+                yield lambda: {"": measure(row.operation)}
+
+
+def format_cells(ours: list[Times], theirs: list[Times]) -> str:
+    pawl, rival = ([statistics.median(c) for c in zip(*t, strict=True)] for t in (ours, theirs))
+    cells = [f"{1000 * seconds:.1f}" for seconds in pawl + rival]
+    cells += [f"{a / b:.2f}" if b else "-" for a, b in zip(pawl, rival, strict=True)]
+    return " | ".join(cells)
 
 
 def compare(client: str, row: Row, sides: list[Side], work: pathlib.Path, rounds: int) -> str:
@@ -264,14 +271,12 @@ def compare(client: str, row: Row, sides: list[Side], work: pathlib.Path, rounds
             ]
         # The first round warms up connections and compilers.
         samples = [[run() for run in runs] for _ in range(1 + rounds)][1:]
-    ours, theirs = (
-        [statistics.median(c) for c in zip(*side, strict=True)]
-        for side in zip(*samples, strict=True)
-    )
-    cells = [f"{1000 * seconds:.1f}" for seconds in ours + theirs]
-    cells += [f"{a / b:.2f}" if b else "-" for a, b in zip(ours, theirs, strict=True)]
     size = f"{row.calls} x {row.data.keys} x {row.data.size}"
-    return f"| {client}.{row.name} | {size} | {' | '.join(cells)} |"
+    lines = []
+    for phase in samples[0][0]:
+        ours, theirs = ([sample[side][phase] for sample in samples] for side in (0, 1))
+        lines.append(f"| {client}.{row.name}{phase} | {size} | {format_cells(ours, theirs)} |")
+    return "\n".join(lines)
 
 
 def start_sides(stack: contextlib.ExitStack, data: Data, is_tls: bool, members: int) -> list[Side]:
