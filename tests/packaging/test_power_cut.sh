@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # test_power_cut.sh - the x86-64 tarball's pawld keeps every acknowledged write when its virtual
-# machine is killed. The guest has BusyBox, ext4, and the kernel of SUITE, the oldest Debian release
-# on the mirrors. It loses its page cache; a volatile cache in the disk is not simulated.
+# machine is killed, and a restore leaves either its marker or all data. The guest has BusyBox, ext4,
+# and the kernel of SUITE, the oldest Debian release on the mirrors. It loses its page cache; a
+# volatile cache in the disk is not simulated.
 cd "$(dirname "$0")/../.." || exit
 . tests/lib.bash
 B=. test_begin
@@ -46,24 +47,41 @@ ifconfig lo up
 ifconfig eth0 10.0.2.15
 echo 0 >/proc/sys/vm/dirty_writeback_centisecs
 mount -t ext4 -o commit=3600 /dev/vda /disk
-mkdir -p /disk/data /disk/work
+mkdir -p "/disk/$name" /disk/work
 sync
-if [ "$fsync" = on ]; then
-    mount --bind /disk/data /data
+if [ "$mode" = unsynced ]; then
+    mount -t overlay -o volatile,lowerdir=/empty,upperdir="/disk/$name",workdir=/disk/work none /data
 else
-    mount -t overlay -o volatile,lowerdir=/empty,upperdir=/disk/data,workdir=/disk/work none /data
+    mount --bind "/disk/$name" /data
 fi
-pawld --data-dir /data --listen-client-urls http://0.0.0.0:2379
+if [ "$mode" = restore ]; then
+    pawld --data-dir /data --restore-from /backup --keep-revisions
+else
+    pawld --data-dir /data --listen-client-urls http://0.0.0.0:2379 || echo pawld has exited
+fi
+sleep 3600
 END
     (cd root && find . | cpio --quiet -o -H newc) >initramfs
 }
 
-power_on() { # on|off, for fsync
+boot() { # serve|unsynced|restore DIRECTORY
+    rm -f guest.log
     server_start guest qemu-system-x86_64 -m 1G -nographic -no-reboot -kernel "$guest"/boot/vmlinuz-* \
-        -initrd "$dir/initramfs" -append "console=ttyS0 quiet panic=-1 fsync=$1" \
+        -initrd "$dir/initramfs" -append "console=ttyS0 quiet panic=-1 mode=$1 name=$2" \
         -drive file=disk,format=raw,if=virtio,cache=unsafe -cpu qemu64,+rdrand \
         -nic "user,model=virtio-net-pci,restrict=on,hostfwd=tcp:$PAWLCTL_ENDPOINTS-:2379"
-    WAIT_TIMEOUT_S=300 until_true quietly pawlctl get k
+}
+
+serves_or_has_exited() { grep -qs "pawld has exited" guest.log || quietly pawlctl get k; }
+
+power_on() { # serve|unsynced [DIRECTORY]
+    boot "$1" "${2:-data}"
+    WAIT_TIMEOUT_S=300 until_true serves_or_has_exited
+}
+
+cut_power_in_restore() { # LOG_TEXT DIRECTORY
+    boot restore "$2"
+    WAIT_TIMEOUT_S=300 until_true grep -qs "$1" guest.log && member_stop "$dir" guest
 }
 
 # The values have up to 40 KB, so the writes also cause checkpoints of both WALs.
@@ -107,18 +125,35 @@ mkdir acknowledged
 [ -d "$guest" ] || require "the guest's packages are downloaded" download_guest
 require "its initramfs is created" create_initramfs
 require "its disk is formatted" quietly mkfs.ext4 -O ^orphan_file -E lazy_itable_init=0 disk 1G
-require "pawld starts on Linux $(ls "$guest/lib/modules")" power_on on
+require "pawld starts on Linux $(ls "$guest/lib/modules")" power_on serve
 
 for n in 20 300 700; do
     require "the power is cut after $n more writes" cut_power_under_writes $n "round-$n"
-    require "pawld starts again" power_on on
+    require "pawld starts again" power_on serve
     require "its keys are read" count_lost
     check_equal "it has every acknowledged write" 0 "$n_lost"
 done
 
+require "a backup is saved" quietly ctl snapshot save root/backup
 member_stop "$dir" guest
-require "the control starts without fsync" power_on off
+require "the guest gets it" create_initramfs
+n_unfinished=0
+for line in "restore: reading" "copy complete" "restored /backup" "created member"; do
+    require "the power is cut when a restore logs '$line'" cut_power_in_restore "$line" "${line//[^a-z]/}"
+    require "pawld is started in that directory" power_on serve "${line//[^a-z]/}"
+    if [[ $line != created* ]] && grep -q "pawld has exited" guest.log; then
+        check "it reports the unfinished restore" grep -q restoring.db guest.log
+        n_unfinished=$((n_unfinished + 1))
+    else
+        require "its keys are read" count_lost
+        check_equal "it has all keys of the backup" 0 "$n_lost"
+    fi
+    member_stop "$dir" guest
+done
+check "a restore was left unfinished" test $n_unfinished -gt 0
+
+require "the control starts without fsync" power_on unsynced
 require "the power is cut" cut_power_under_writes 20 control
-require "pawld starts again" power_on on
+require "pawld starts again" power_on serve
 require "its keys are read" count_lost
 check "the control has lost writes" test "$n_lost" -gt 0
