@@ -13,8 +13,6 @@ from types import SimpleNamespace
 from typing import Any
 from unittest.mock import patch
 
-import msgspec
-
 import pawl
 from pawl import _base, _http
 from pawl import _messages as messages
@@ -62,10 +60,6 @@ class Member:
     def acquisition(self, *, acquired: bool = True, token: int = TOKEN) -> messages.Acquisition:
         return messages.Acquisition(self.header, acquired, b"job/1", token, token * acquired)
 
-    def page(self, *pairs: object, more: bool = False) -> messages.Page:
-        texts = [msgspec.Raw(msgspec.json.encode(pair)) for pair in pairs]
-        return messages.Page(self.header, texts, more)
-
     def report(self, listed: int = 0, token: int = TOKEN, **state: Any) -> None:
         """Send a report on the newest lease, or without `state` a heartbeat or a list's end."""
         lease = int(self.sent("grant")[-1]["ID"])
@@ -83,8 +77,6 @@ class Member:
             step = await step
         if isinstance(step, Rejection):
             raise _http.Failure(route, *step.args)
-        if method is messages.PAGE and not step:
-            return self.page(*self.pairs)
         return step or self._respond(word, body)
 
     async def stream(

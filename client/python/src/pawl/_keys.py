@@ -1,41 +1,35 @@
 """Writes, range reads, and local copies of a range that a watch keeps up to date."""
 
-import asyncio
 import base64
 import math
 from collections.abc import AsyncGenerator, Callable, Iterable
 from contextlib import suppress
 
-from msgspec import Raw
-
 from . import _types as types
 from ._connection import Connection
-from ._errors import Compacted, NotApplied, ResultLost, Unavailable
+from ._errors import Compacted, NotApplied, ResultLost
 from ._http import Code, Headers, code_of, name_of
 from ._leases import check_ttl
 from ._messages import (
     DELETE,
     GRANT,
-    PAGE,
     PUT,
     RANGE,
     TXN,
     Header,
     Json,
     Method,
-    Page,
     Pair,
     Response,
     WatchEvent,
     WatchMessage,
-    decode_pairs,
 )
 from ._snapshot import Pairs
 from ._types import Compare, Data, Get, KeyValue, Operation, Put, TxnResult, to_bytes
 from ._watches import Watch
 
 # A page must arrive within one attempt, and must not block the loop for long.
-_PAGE_BYTES = 2**20
+_PAGE_BYTES = 3 * 2**18  # In base64, this is 1 MiB.
 _FIRST_PAGE_KEYS = 16
 _PAGE_KEYS_MAX = 1000
 # A member revokes a lease with this mark once its key has left it, so it must serve only one put.
@@ -193,22 +187,23 @@ async def read_page[R: Response](connection: Connection, method: Method[R], requ
             request["limit"] //= 2
 
 
-async def read_pages(connection: Connection, keys: Json) -> AsyncGenerator[tuple[Page, int]]:
+async def read_pages(connection: Connection, keys: Json) -> AsyncGenerator[tuple[list[Pair], int]]:
     """Yield the pages of a range with their common revision. A page's size sets the next limit."""
     request = {**keys, "limit": _FIRST_PAGE_KEYS}
     while True:
         try:
-            page = await read_page(connection, PAGE, request)
+            page = await read_page(connection, RANGE, request)
         except NotApplied as error:
             if name_of(error) == "COMPACTED":
                 raise Compacted(*error.args) from error.__cause__
             raise
-        yield page, request.setdefault("revision", page.header.revision)
+        yield page.kvs, request.setdefault("revision", page.header.revision)
         if not page.more:
             return
-        request["key"] = decode_pairs(page.kvs[-1:])[0].key + b"\0"
+        request["key"] = page.kvs[-1].key + b"\0"
+        size = 1 + sum([len(pair.key) + len(pair.value) for pair in page.kvs])
         limit = request["limit"]
-        fitting = limit * _PAGE_BYTES // sum(map(len, page.kvs)) + 1
+        fitting = limit * _PAGE_BYTES // size + 1
         request["limit"] = min(fitting, 4 * limit, _PAGE_KEYS_MAX)
 
 
@@ -216,23 +211,8 @@ async def read(connection: Connection, keys: Json) -> tuple[Pairs, int]:
     """Return a whole range and its revision. Start again if that revision is compacted."""
     while True:
         with suppress(Compacted):
-            return await _read_once(connection, keys)
-
-
-async def _read_once(connection: Connection, keys: Json) -> tuple[Pairs, int]:
-    pairs: list[Pair] = []
-    texts: list[Raw] = []  # The pairs that are not decoded yet.
-
-    def decode_early() -> None:
-        with suppress(Unavailable):  # The texts remain, so the last line raises it.
-            pairs.extend(decode_pairs(texts))
-            texts.clear()
-
-    async for page, revision in read_pages(connection, keys):  # noqa: B007
-        texts += page.kvs
-        if page.more:  # The callback runs while the member prepares the next page.
-            asyncio.get_running_loop().call_soon(decode_early)
-    return Pairs.of(pairs + decode_pairs(texts)), revision
+            pages = [page async for page in read_pages(connection, keys)]
+            return Pairs.of([pair for pairs, _ in pages for pair in pairs]), pages[0][1]
 
 
 class Mirror(Watch):

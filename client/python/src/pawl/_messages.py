@@ -10,8 +10,6 @@ from typing import Annotated, Any, Literal
 import msgspec
 from msgspec import Meta, Struct
 
-from ._errors import Unavailable
-
 Json = dict[str, Any]
 
 _YEAR_10000 = 253_402_300_800  # In seconds since 1970. `datetime` ends there.
@@ -41,12 +39,6 @@ class Response(Struct):
 
 class Range(Response):
     kvs: list[Pair] = []
-
-
-class Page(Response):
-    """A `Range` whose pairs are still JSON, so that the next page can be requested first."""
-
-    kvs: list[msgspec.Raw] = []
     more: bool = False
 
     def answers(self, request: Json) -> bool:
@@ -207,24 +199,12 @@ class Stream[R: Response](Method[R]):
         return msgspec.json.Decoder(line, strict=False)
 
 
-_decode_pair = msgspec.json.Decoder(Pair, strict=False).decode
-
-
-def decode_pairs(texts: list[msgspec.Raw]) -> list[Pair]:
-    """Return the pairs of a `Page`, or raise `Unavailable`."""
-    try:
-        return list(map(_decode_pair, texts))
-    except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise Unavailable(f"the response has a malformed key: {error}") from None
-
-
 def encode(request: Json) -> bytes:
     # msgspec needs the hook for subclasses of str, such as a password from a YAML parser.
     return msgspec.json.encode(request, enc_hook=str.__str__)
 
 
 RANGE = Method("kv/range", Range)
-PAGE = Method("kv/range", Page)
 PUT = Method("kv/put", Response)
 DELETE = Method("kv/deleterange", Deletion)
 TXN = Method("kv/txn", Txn)

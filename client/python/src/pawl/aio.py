@@ -18,7 +18,7 @@ from ._connection import Connection, Listener, Loop
 from ._errors import ClusterIdMismatch, PawlError
 from ._keys import Writer
 from ._lock import Lock, default_owner
-from ._messages import HISTORY, INSPECT, LEADER, Json, WatchEvent, decode_pairs
+from ._messages import HISTORY, INSPECT, LEADER, Json, WatchEvent
 from ._observer import Observer
 from ._registration import Registration
 from ._settings import Path
@@ -85,8 +85,8 @@ class Client(Writer):
         async with aclosing(
             _keys.read_pages(self._connection, types.prefix_range(prefix))
         ) as pages:
-            async for page, revision in pages:
-                yield Snapshot(Pairs.of(decode_pairs(page.kvs)), revision)
+            async for pairs, revision in pages:
+                yield Snapshot(Pairs.of(pairs), revision)
 
     async def history(self, key: Data) -> list[Change]:
         """Return the changes of `key` that are not compacted, the newest first.
