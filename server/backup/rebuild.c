@@ -29,8 +29,9 @@
 #include "server/state/lock.h"
 #include "server/statedb/dump.h"
 
-/* This much is copied even to a disk that is nearly full. */
-#define UNCHECKED_BYTES ((size_t)16 << 20)
+/* Nothing is written before this much has been read. So less data is restored
+ * even on a nearly full disk, and more is rejected before it takes space. */
+#define FIRST_BATCH_BYTES ((size_t)16 << 20)
 #define PROGRESS_MS 2000
 /* The highest revision or version that a restore accepts. These numbers only
  * rise, so the limit leaves ample headroom below INT64_MAX. */
@@ -162,8 +163,7 @@ static void check_space(const struct rebuild *r)
     char error[512];
 
     /* Twice the size covers SQLite's overhead for small rows. */
-    if (r->bytes + r->rows->bytes >= UNCHECKED_BYTES &&
-        !files_have_space(r->target, 2 * r->rows->bytes, error,
+    if (!files_have_space(r->target, 2 * r->rows->bytes, error,
                           sizeof(error))) {
         log_die("restore: the disk containing %s is nearly full after copying "
                 "%" PRIu64 " MiB (file size: %" PRIu64
@@ -172,12 +172,13 @@ static void check_space(const struct rebuild *r)
     }
 }
 
-/* The rows are written while they are still in the CPU's cache, and the disk
- * works while the next ones are read. */
+/* Small batches are written while they are still in the CPU's cache, and the
+ * disk works while the next one is read. */
 static void add_row(struct rebuild *r, const struct changeset_row *row)
 {
     r->digest += changeset_append(r->rows, row, RESTORED_INDEX);
-    if (r->rows->bytes >= WRITEBACK_BYTES) {
+    if (r->rows->bytes >=
+        (r->bytes > 0 ? WRITEBACK_BYTES : FIRST_BATCH_BYTES)) {
         check_space(r);
         write_rows(r);
         report_progress(r);

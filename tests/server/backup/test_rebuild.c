@@ -380,7 +380,7 @@ TEST(large_file_is_restored_only_if_it_does_not_fill_the_disk)
     for (int64_t revision = 2; revision < 520; revision++) {
         add_change(revision, 0, long_key(KV_KEY_BYTES_MAX, ""), revision, 0);
     }
-    assert_rejected("nearly full");
+    assert_rejected("nearly full after copying 0 MiB");
     error = unpack_to(source, target);
     ck_assert(error != nullptr && strstr(error, "nearly full") != nullptr);
     ck_assert(!files_exist(target));
