@@ -82,7 +82,8 @@ $(B)/tests/%.o: EXTRA_CFLAGS = $(CHECK_CFLAGS)
 # briefly.
 $(TESTS:=.o): EXTRA_CFLAGS = $(CHECK_CFLAGS) -O0
 # These tests use the same fixture functions to build a state and to check a command's status.
-$(B)/tests/server/%.o: private CFLAGS_ALL += -Wno-unused-result
+# GCC and clang have different names for the warning about a discarded status.
+$(B)/tests/server/%.o: private CFLAGS_ALL += -Wno-unused-result -Wno-unused-value
 $(RAFT_SLOW_A): $(RAFT_SRC:%.c=$(B)/slow/%.o)
 
 # scripts/reference needs only the help of pawld. This copy saves the minutes that link-time
