@@ -35,9 +35,10 @@ def clean_environment():
     return {k: v for k, v in os.environ.items() if not k.startswith(("PAWLCTL_", "ETCDCTL_"))}
 
 
-def example(page, language):
-    """The first block of that language in a document."""
-    return re.search(rf"^```{language}\n(.*?)^```", (TOP / page).read_text(), re.M | re.S)[1]
+def example(page, language, heading=""):
+    """The first block of that language in a document, or after one of its headings."""
+    text = (TOP / page).read_text()
+    return re.search(rf"^```{language}\n(.*?)^```", text[text.index(heading) :], re.M | re.S)[1]
 
 
 def free_addresses(count):

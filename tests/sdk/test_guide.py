@@ -47,3 +47,14 @@ def test_job_of_the_guide_writes_until_its_lock_is_broken(language, cluster, sta
     assert until(lambda: cluster.get("reports/today")) == f"by {cluster.queue('report')[0]}"
     cluster.ctl("lock-break", "report", "--reason", "enough")
     job.wait(WAIT_TIMEOUT_S)
+
+
+@pytest.mark.parametrize("language", [name for name in NAMES if name == "python"])
+def test_job_under_pawlctl_writes_with_its_token(language, cluster, tmp_path):
+    text = example("docs/develop/locks.md", language, "## Writing with a given token")
+    cluster.ctl("guard", "add", "reports/", "report")
+    start = f"import os, pawl\nclient = pawl.connect('{cluster.endpoints}')\n"
+    job = command_for(language, start + text, tmp_path)
+    done = cluster.run("lock", "report", "--", *job)
+    assert done.returncode == 0, done.stderr
+    assert cluster.get("reports/today") == "done"
