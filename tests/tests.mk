@@ -60,12 +60,13 @@ endif
 export SKIPS_MAX
 
 # ---- how the tests are built -------------------------------------------------
-# There are hundreds of test programs, so they are linked with mold if it is installed.
+# There are hundreds of test programs, so they are linked with mold if it is installed, and can
+# link with this compiler: Debian 13's mold cannot read a linker script of GCC 16.
 # Without --no-fork, mold may return while its child process still has the program open.
 # A test that starts then fails with "Text file busy".
 ifndef TEST_LDFLAGS
-TEST_LDFLAGS := $(shell $(CC) -fuse-ld=mold -Wl,--version >/dev/null 2>&1 && \
-	echo -fuse-ld=mold -Wl,--no-fork)
+TEST_LDFLAGS := $(shell mold="-fuse-ld=mold -Wl,--no-fork" out=$$(mktemp); \
+	echo 'int main(void) {}' | $(CC) $$mold -x c -o "$$out" - 2>/dev/null && echo "$$mold"; rm -f "$$out")
 endif
 $(B)/tests/% $(B)/sim: private LINK += $(TEST_LDFLAGS)
 
