@@ -5,7 +5,7 @@
 name: pawl
 
 x-member: &member
-  image: pawl:1.3.0
+  image: pawl:1.4.0
   pull_policy: never
   restart: unless-stopped
   read_only: true

@@ -135,7 +135,7 @@ spec:
               app.kubernetes.io/component: voter
       containers:
         - name: pawld
-          image: pawl:1.3.0
+          image: pawl:1.4.0
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError
           securityContext:

@@ -2,7 +2,7 @@
 # kubeadm finds the patch by the name of this file.
 - op: replace
   path: /spec/containers/0/image
-  value: pawl:1.3.0
+  value: pawl:1.4.0
 - op: replace
   path: /spec/containers/0/command/0
   value: /usr/bin/pawld
