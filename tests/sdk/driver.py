@@ -16,6 +16,7 @@ PROGRAMS = {
     "java": "java/driver",
     "python": "python/driver",
     "asyncio": "python/driver-asyncio",
+    "uvloop": "python/driver-uvloop",
 }
 # The drivers that a run uses, and the directory in which they were built.
 NAMES = os.environ.get("DRIVERS", " ".join(PROGRAMS)).split()
@@ -25,11 +26,14 @@ DIRECTORY = pathlib.Path(os.environ.get("DRIVERS_DIR", TOP / "build/sdk/drivers"
 class Driver:
     """wrapper is a command that changes the surroundings, and then executes its arguments."""
 
-    def __init__(self, program, endpoints, timeout_s=15, environment=None, verbose=True, wrapper=()):
+    def __init__(
+        self, program, endpoints, timeout_s=15, environment=None, verbose=True, wrapper=(), stderr=None
+    ):
         self.process = subprocess.Popen(
             [*wrapper, DIRECTORY / PROGRAMS.get(program, program), str(int(timeout_s * 1000))],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
+            stderr=stderr,
             env=clean_environment() | {"PAWLCTL_ENDPOINTS": endpoints} | (environment or {}),
             text=True,
             bufsize=1,

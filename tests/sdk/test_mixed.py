@@ -1,4 +1,7 @@
-"""All libraries contend for the same locks and count on the same counter, under faults."""
+"""All libraries contend for the same locks and count on the same counter, under faults.
+
+During each fault, one client is closed while it holds a lock.
+"""
 
 import collections
 import concurrent.futures
@@ -8,12 +11,14 @@ import os
 import random
 import threading
 import time
+from functools import partial
 
 from cluster import until
 from driver import NAMES
 
 LOCKS = ("a", "b")
 FAULTS = int(os.environ.get("FAULTS", "20"))
+OTHER_DRIVERS = os.environ.get("OTHER_DRIVERS", "").split()
 TTL_S = 2
 
 
@@ -28,16 +33,35 @@ class Grant:
 class Worker:
     """Under a lock it counts by a plain read and a fenced write, which only the lock protects."""
 
-    def __init__(self, driver, seed):
-        self.driver = driver
+    def __init__(self, start, seed):
+        self.start, self.driver = start, start()
+        self.must_close = threading.Event()
+        self.closed = []  # the drivers whose clients are closed
         self.random = random.Random(seed)
         self.grants = []
         self.counts = collections.defaultdict(list)  # the acknowledged values of each counter
 
     def run(self, stop):
         while not stop.is_set():
+            if self.must_close.is_set():
+                self.must_close.clear()
+                self.close_under(self.random.choice(LOCKS))
             self.count_under(self.random.choice(LOCKS))
             self.counts["free"].append(int(self.driver("increment count/free")))
+
+    def close_under(self, lock):
+        """No fault outlasts this TTL, so nothing but the release may pass the lock on."""
+        token = int(self.driver(f"lock {lock} ttl=600"))
+        grant = Grant(lock, token, self.driver.received_at)
+        assert self.driver("close") == "ok"
+        until(lambda: self.driver("held") == "false")
+        time.sleep(self.random.random() * TTL_S)
+        grant.end = time.perf_counter()
+        self.grants.append(grant)
+        assert self.driver("unlock") == "ok"
+        self.driver.event("closed")
+        self.closed.append(self.driver)
+        self.driver = self.start()
 
     def count_under(self, lock):
         token = int(self.driver(f"lock {lock} ttl={TTL_S}"))
@@ -77,8 +101,10 @@ def test_never_two_holders_and_no_lost_increment(start_driver, cluster, network,
     faults = ("kill the leader", "pause a member", "pause a driver", "cut", "drop responses")
     for counter in (*LOCKS, "free"):
         cluster.ctl("put", f"count/{counter}", "0")
-    drivers = [start_driver(name, timeout_s=60) for name in NAMES * (1 if len(NAMES) > 2 else 3)]
-    workers = [Worker(driver, rng.random()) for driver in drivers]
+    names = NAMES * (1 if len(NAMES) > 2 else 3) + OTHER_DRIVERS
+    workers = [Worker(partial(start_driver, name, timeout_s=60), rng.random()) for name in names]
+    closers = [w for w, name in zip(workers, names, strict=True) if name in set(NAMES) - {"c"}]
+    n_closed = 0
     stop = threading.Event()
     with concurrent.futures.ThreadPoolExecutor(len(workers)) as pool:
         runs = [pool.submit(worker.run, stop) for worker in workers]
@@ -95,7 +121,13 @@ def test_never_two_holders_and_no_lost_increment(start_driver, cluster, network,
                 wait_for_progress()
                 if not any(run.done() for run in runs):
                     print(f"fault: {fault}")
-                    inject(fault, rng, cluster, network, drivers)
+                    if closers:
+                        rng.choice(closers).must_close.set()
+                    inject(fault, rng, cluster, network, [worker.driver for worker in workers])
+                for worker in closers:
+                    while worker.closed:
+                        assert worker.closed.pop().exit() == 0
+                        n_closed += 1
         finally:
             stop.set()
         for run in runs:
@@ -110,4 +142,4 @@ def test_never_two_holders_and_no_lost_increment(start_driver, cluster, network,
         values = sorted(value for worker in workers for value in worker.counts[counter])
         assert values == list(range(1, int(cluster.get(f"count/{counter}")) + 1))
     lost = sum(grant.end == 0 for grant in grants)
-    print(f"{len(grants)} grants, of which {lost} were lost; {FAULTS} faults")
+    print(f"{len(grants)} grants, of which {lost} were lost; {FAULTS} faults, {n_closed} closes")

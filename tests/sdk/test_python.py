@@ -46,8 +46,9 @@ def test_collector_releases_locks_in_any_thread(cluster):
 
 
 def test_exception_from_a_signal_handler_leaves_no_lock(cluster):
+    """No code can catch an exception at the entry or the return of a method that `with` calls."""
     program = """
-        import contextlib, gc, signal, time, pawl
+        import contextlib, signal, time, pawl
 
         def work(n):
             began = time.monotonic()
@@ -57,9 +58,10 @@ def test_exception_from_a_signal_handler_leaves_no_lock(cluster):
 
         client = pawl.connect(timeout=15)
         duration = min(work(0) for _ in range(5))
+        edges = "work", "lock", "__enter__", "_enter_once", "__exit__", "release"
 
         def interrupt(number, frame):
-            if frame.f_code is not pawl.Lock.__enter__.__code__:  # The next test covers that place.
+            if frame.f_code.co_name not in edges:
                 raise KeyboardInterrupt
 
         signal.signal(signal.SIGALRM, interrupt)
@@ -68,41 +70,27 @@ def test_exception_from_a_signal_handler_leaves_no_lock(cluster):
                 signal.setitimer(signal.ITIMER_REAL, duration * n / 150)
                 work(n)
                 signal.setitimer(signal.ITIMER_REAL, 0)
-        gc.collect()
         while client.get_prefix("job/"):
             time.sleep(0.05)
     """
     run(cluster, program)
 
 
-def test_exception_at_the_edge_of_the_block_leaves_no_lock(cluster):
-    """A signal rarely hits these places, so a trace function raises its exception.
-
-    A lock whose block has not begun looks like one without a variable, and stays until the close.
-    """
+def test_exception_within_the_entry_or_exit_of_a_block_leaves_no_lock(cluster):
+    """A signal rarely hits these places, so a trace function raises its exception."""
     program = """
-        import contextlib, gc, sys, time, pawl
+        import contextlib, sys, time, pawl
 
         def interrupt(frame, event, argument):
-            if frame.f_code is method.__code__:
-                if event == edge:
-                    raise KeyboardInterrupt
-                return interrupt
+            if frame.f_code is function.__code__:
+                raise KeyboardInterrupt
 
         client = pawl.connect(timeout=15)
-        for method, edge in (
-            (pawl.Lock.__init__, "return"),
-            (pawl.aio.Lock._enter_once, "call"),
-            (pawl.Lock.__exit__, "call"),
-            (pawl.Lock.__enter__, "call"),
-        ):
-            other = pawl.connect(timeout=15)
+        for function in (pawl.Lock.is_held.fget, pawl._thread.LoopThread.finish):
             sys.settrace(interrupt)
-            with contextlib.suppress(KeyboardInterrupt), other.lock("job", ttl=600):
+            with contextlib.suppress(KeyboardInterrupt), client.lock("job", ttl=600):
                 pass
-            gc.collect()
-            if method is pawl.Lock.__enter__:
-                other.close()
+            assert not sys.gettrace()  # The exception has removed it.
             while client.holder("job"):
                 time.sleep(0.05)
     """
@@ -114,7 +102,7 @@ def test_exception_at_the_edge_of_the_block_leaves_no_lock(cluster):
     ["", "import gevent.monkey; gevent.monkey.patch_all()", "import eventlet; eventlet.monkey_patch()"],
     ids=["plain", "gevent", "eventlet"],
 )
-def test_exit_releases_only_the_locks_without_a_reference(cluster, patch):
+def test_exit_releases_no_lock_and_does_not_hang(cluster, patch):
     program = f"""
         {patch}
         import pawl
@@ -126,7 +114,7 @@ def test_exit_releases_only_the_locks_without_a_reference(cluster, patch):
         late.release()
     """
     run(cluster, program)
-    assert [len(cluster.queue(name)) for name in ("job", "kept", "late")] == [0, 1, 0]
+    assert [len(cluster.queue(name)) for name in ("job", "kept", "late")] == [1, 1, 0]
 
 
 def test_signal_handler_releases_a_lock_during_another_call(cluster):
@@ -144,12 +132,12 @@ def test_signal_handler_releases_a_lock_during_another_call(cluster):
     run(cluster, program)
 
 
-def test_child_of_multiprocessing_releases_only_its_own_locks(cluster):
+def test_child_of_multiprocessing_closes_only_its_own_client(cluster):
     program = """
         import multiprocessing, pawl
 
         def work():
-            pawl.connect(timeout=15).lock("child", ttl=600)
+            pawl.connect(timeout=15).register("child/a", "", ttl=600)
 
         with pawl.connect(timeout=15) as client, client.lock("parent", ttl=600) as lock:
             child = multiprocessing.get_context("fork").Process(target=work)
@@ -167,8 +155,9 @@ def test_children_get_independent_clients_from_an_unused_one(cluster):
         import multiprocessing, os, pawl
 
         def work(n):
-            lock = client.lock(f"child/{n}", ttl=600)
-            lock.put(f"block/{lock.key.split('/')[-1][:-6]}", "")
+            client.register(f"child/{n}", "", ttl=600)
+            with client.lock("job", ttl=600) as lock:
+                lock.put(f"block/{lock.key.split('/')[-1][:-6]}", "")
 
         client = pawl.connect(timeout=15)
         client.on_connection(print)

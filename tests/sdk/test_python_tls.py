@@ -63,6 +63,7 @@ PATCHES = {
     "eventlet": "import eventlet; eventlet.monkey_patch()",
     "grequests": "import grequests",
     "truststore": "import truststore; truststore.inject_into_ssl()",
+    "uvloop": "import asyncio, uvloop; asyncio.run = uvloop.run",
     "unverified_defaults": "import ssl; ssl.create_default_context = "
     "ssl._create_default_https_context = ssl._create_unverified_context",
     "unverified_constructor": "import ssl; ssl.SSLContext.__init__ = lambda c, *_: "

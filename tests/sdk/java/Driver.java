@@ -14,15 +14,18 @@ import java.util.Arrays;
 import java.util.Deque;
 import java.util.LinkedList;
 import java.util.List;
+import java.util.Objects;
 import java.util.Queue;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.stream.Stream;
 import javax.net.ssl.SSLContext;
 import pawl.Bytes;
 import pawl.Client;
@@ -57,6 +60,7 @@ public final class Driver {
   private static final Set<Thread> EARLIER_THREADS = Thread.getAllStackTraces().keySet();
 
   private final Client client;
+  private final Set<Lock> unreleased = ConcurrentHashMap.newKeySet();
   private final Queue<Lock> bulkLocks = new ConcurrentLinkedQueue<>();
   private final List<View> bulkViews = new ArrayList<>();
   private final Acquirer[] acquirers = new Acquirer[4];
@@ -72,7 +76,8 @@ public final class Driver {
   }
 
   /** Executes the commands of the standard input. The argument is the timeout in milliseconds. */
-  public static void main(String[] args) throws IOException, GeneralSecurityException {
+  public static void main(String[] args)
+      throws IOException, GeneralSecurityException, InterruptedException {
     BufferedReader in = new BufferedReader(new InputStreamReader(System.in, UTF_8));
     Duration timeout = Duration.ofMillis(Long.parseLong(args[0]));
     Defaults.weaken(System.getProperty("driver.defaults", ""));
@@ -89,28 +94,43 @@ public final class Driver {
           OUT.println("error " + describe(e));
         }
       }
-      driver.isClosing = true;
-      driver.dropLocks();
+      driver.finish();
     }
   }
 
-  /** Leaves the locks to the client, which releases those without a reference when it is closed. */
-  private void dropLocks() {
-    lock = null;
-    lastLeadership = null;
-    bulkLocks.clear();
-    for (Acquirer acquirer : acquirers) {
-      if (acquirer != null) {
-        acquirer.thread.shutdown(); // A live thread could still unlock its locks.
-      }
-    }
+  /** Closes the client, and releases the locks, also one that a thread receives meanwhile. */
+  private void finish() throws InterruptedException {
+    isClosing = true;
+    Thread closer = inBackground(client::close);
+    do {
+      Queue<Lock> left = new ConcurrentLinkedQueue<>(unreleased);
+      inParallel(
+          Math.min(left.size(), 16),
+          () -> Stream.generate(left::poll).takeWhile(Objects::nonNull).forEach(this::release));
+    } while (!closer.join(Duration.ofMillis(10)));
+  }
+
+  private Lock remember(Lock granted) {
+    unreleased.add(granted);
+    return granted;
+  }
+
+  private void release(Lock granted) {
+    unreleased.remove(granted);
+    granted.release();
+  }
+
+  private void close() {
+    client.close();
+    OUT.println("event closed");
   }
 
   private Object execute(String[] words) throws InterruptedException {
     switch (words[0]) {
       case "put" -> client.put(words[1], words[2]);
       case "fenced-put" -> lock.put(words[1], words[2]);
-      case "unlock" -> lock.release();
+      case "unlock" -> release(lock);
+      case "close" -> inBackground(this::close);
       case "lead" -> lead(words[1], words[2], options(words, 3));
       case "resign" -> {
         leader.interrupt();
@@ -210,7 +230,7 @@ public final class Driver {
   }
 
   private long lock(String name, LockOptions options) throws InterruptedException {
-    lock = client.lock(name, options);
+    lock = remember(client.lock(name, options));
     lock.lost().orTimeout(1, TimeUnit.MILLISECONDS);
     lock.lost().thenAccept(reason -> OUT.println("event lost " + oneLine(reason)));
     return lock.token();
@@ -304,11 +324,11 @@ public final class Driver {
         Math.min(locks, 16),
         () -> {
           for (int n = next.getAndIncrement(); n < locks; n = next.getAndIncrement()) {
-            bulkLocks.add(client.lock("bulk/" + n, options));
+            bulkLocks.add(remember(client.lock("bulk/" + n, options)));
           }
         });
     for (int n = Integer.parseInt(words[2]); n > 0; n--) {
-      inBackground(() -> bulkLocks.add(client.lock("gate", options.withShared())));
+      inBackground(() -> bulkLocks.add(remember(client.lock("gate", options.withShared()))));
     }
     for (int n = Integer.parseInt(words[3]); n > 0; n--) {
       bulkViews.add(client.view("config/"));
@@ -336,7 +356,7 @@ public final class Driver {
   }
 
   /** A thread that takes and drops reentrant locks. */
-  private static final class Acquirer {
+  private final class Acquirer {
     private final ExecutorService thread = Executors.newSingleThreadExecutor(Driver::newThread);
     private final Deque<FencedLock> held = new ArrayDeque<>();
     private final String event;
@@ -360,6 +380,7 @@ public final class Driver {
       try {
         wanted.lockInterruptibly();
         held.push(wanted);
+        remember(wanted.held());
         return Long.toString(wanted.getFence());
       } catch (InterruptedException _) {
         return "cancelled";

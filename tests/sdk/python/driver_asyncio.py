@@ -1,25 +1,14 @@
-"""The driver of the conformance suite for the asyncio interface."""
+"""The driver of the conformance suite for the asyncio interface, optionally under uvloop."""
 
 import asyncio
 import sys
 from collections.abc import Awaitable
-from typing import Any
 
 import protocol
+import uvloop
 from protocol import add_one, say, text
 
 import pawl
-
-
-async def hold(lock: pawl.aio.Lock) -> None:
-    """Stay in the block until the library cancels it for a loss, or the lock is released."""
-    try:
-        async with lock:
-            await lock.wait_lost()
-            if lock.loss:
-                await asyncio.Event().wait()
-    except pawl.LockLost as loss:
-        say("event lost", loss)
 
 
 class Driver:
@@ -31,6 +20,8 @@ class Driver:
 
     def __init__(self, client: pawl.aio.Client) -> None:
         self.client = client
+        self.is_closed = False
+        self.unreleased: set[pawl.aio.Lock] = set()
         self.locks: list[pawl.aio.Lock] = []
         self.views: list[pawl.aio.View] = []
         self.taken: dict[str, list[pawl.aio.Lock]] = {thread: [] for thread in "0123"}
@@ -70,10 +61,9 @@ class Driver:
             case ["history", key]:
                 say("ok", *map(text, await client.history(key)))
             case ["lock", name, *options]:
-                take = client.try_lock if "try" in options else client.lock
-                self.lock = await take(name, **protocol.options(options))
+                self.lock = await self.request(name, options)
                 say("ok", self.lock.token)
-                self.in_background(hold(self.lock))
+                self.in_background(self.hold(self.lock))
             case ["held"]:
                 say("ok", self.lock.is_held)
             case ["fenced-put", key, value]:
@@ -82,8 +72,11 @@ class Driver:
             case ["fenced-increment", key]:
                 say("ok", await self.lock.update(key, add_one))
             case ["unlock"]:
-                await self.lock.release()
+                await self.release(self.lock)
                 say("ok")
+            case ["close"]:
+                say("ok")
+                self.in_background(self.close())
             case ["lead", name, value, *options]:
                 say("ok")
                 self.leading = self.in_background(
@@ -126,7 +119,7 @@ class Driver:
                 client.on_connection(self.report_connection)
                 say("ok")
             case ["bulk", locks, waiters, views, *options]:
-                await self.bulk(int(locks), int(waiters), int(views), protocol.options(options))
+                await self.bulk(int(locks), int(waiters), int(views), options)
                 say("ok")
             case ["bulk-stats"]:
                 protocol.say_bulk_stats(self.locks, self.views)
@@ -151,6 +144,39 @@ class Driver:
             case _:
                 raise ValueError(f"unknown command {words}")
 
+    async def request(self, name: str, options: list[str]) -> pawl.aio.Lock:
+        take = self.client.try_lock if "try" in options else self.client.lock
+        self.unreleased.add(lock := await take(name, **protocol.options(options)))
+        return lock
+
+    async def release(self, lock: pawl.aio.Lock) -> None:
+        self.unreleased.discard(lock)
+        await lock.release()
+
+    async def close(self) -> None:
+        self.is_closed = True
+        await self.client.close()
+        say("event closed")
+
+    async def finish(self) -> None:
+        """Close the client, and release the locks meanwhile."""
+        protocol.closing.set()
+        await asyncio.gather(self.close(), *map(self.release, self.unreleased.copy()))
+
+    async def hold(self, lock: pawl.aio.Lock) -> None:
+        """Stay in the block until the library cancels it for a loss, or the lock is released."""
+        try:
+            async with lock:
+                try:
+                    await lock.wait_lost()
+                    if lock.loss:
+                        await asyncio.Event().wait()
+                finally:
+                    while self.is_closed and lock in self.unreleased:
+                        await asyncio.sleep(0.01)  # Leaving the block would release the lock.
+        except pawl.LockLost as loss:
+            say("event lost", loss)
+
     async def while_leading(self, lock: pawl.aio.Lock) -> None:
         self.leadership = lock
         say("event leading", lock.token)
@@ -169,9 +195,8 @@ class Driver:
             say("event change", event.revision, event.key, text(event))
 
     async def take(self, thread: str, name: str, options: list[str]) -> None:
-        take = self.client.try_lock if "try" in options else self.client.lock
         try:
-            self.taken[thread].append(lock := await take(name, **protocol.options(options)))
+            self.taken[thread].append(lock := await self.request(name, options))
             say("event thread", thread, lock.token)
         except pawl.PawlError as error:
             say("event thread", thread, protocol.describe(error).split()[0])
@@ -179,16 +204,16 @@ class Driver:
             say("event thread", thread, "cancelled")
 
     async def drop(self, thread: str) -> None:
-        await self.taken[thread].pop().release()
+        await self.release(self.taken[thread].pop())
         say("event thread", thread, "dropped")
 
-    async def bulk(self, locks: int, waiters: int, views: int, options: dict[str, Any]) -> None:
+    async def bulk(self, locks: int, waiters: int, views: int, options: list[str]) -> None:
         async def hold_some() -> None:
             for number in numbers:
-                self.locks.append(await self.client.lock(f"bulk/{number}", **options))
+                self.locks.append(await self.request(f"bulk/{number}", options))
 
         async def wait() -> None:
-            self.locks.append(await self.client.lock("gate", shared=True, **options))
+            self.locks.append(await self.request("gate", ["shared", *options]))
 
         numbers = iter(range(locks))
         await asyncio.gather(*(hold_some() for _ in range(16)))
@@ -219,9 +244,8 @@ async def main() -> None:
                 await driver.execute(line.rstrip("\n").split(" "))
             except Exception as error:
                 say("error", protocol.describe(error))
-        protocol.closing.set()
-        protocol.forget_locks(driver)
+        await driver.finish()
 
 
 if __name__ == "__main__":
-    asyncio.run(main())
+    asyncio.run(main(), loop_factory=uvloop.new_event_loop if "uvloop" in sys.argv else None)

@@ -5,7 +5,6 @@ import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any
 
 import protocol
 from protocol import add_one, say, text
@@ -52,6 +51,7 @@ class Driver:
 
     def __init__(self, client: pawl.Client) -> None:
         self.client = client
+        self.unreleased: set[pawl.Lock] = set()
         self.locks: list[pawl.Lock] = []
         self.views: list[pawl.View] = []
         self.taken: dict[str, list[pawl.Lock]] = {thread: [] for thread in "0123"}
@@ -78,8 +78,7 @@ class Driver:
             case ["history", key]:
                 say("ok", *map(text, client.history(key)))
             case ["lock", name, *options]:
-                take = client.try_lock if "try" in options else client.lock
-                lock = self.lock = take(name, **protocol.options(options))
+                lock = self.lock = self.request(name, options)
                 say("ok", lock.token)
                 in_background(lambda: report_loss(lock))
             case ["held"]:
@@ -90,8 +89,11 @@ class Driver:
             case ["fenced-increment", key]:
                 say("ok", self.lock.update(key, add_one))
             case ["unlock"]:
-                self.lock.release()
+                self.release(self.lock)
                 say("ok")
+            case ["close"]:
+                say("ok")
+                in_background(self.close)
             case ["lead", name, value, *options]:
                 say("ok")
                 self.stop.clear()
@@ -136,7 +138,7 @@ class Driver:
                 client.on_connection(self.report_connection)
                 say("ok")
             case ["bulk", locks, waiters, views, *options]:
-                self.bulk(int(locks), int(waiters), int(views), protocol.options(options))
+                self.bulk(int(locks), int(waiters), int(views), options)
                 say("ok")
             case ["bulk-stats"]:
                 protocol.say_bulk_stats(self.locks, self.views)
@@ -158,6 +160,28 @@ class Driver:
             case _:
                 raise ValueError(f"unknown command {words}")
 
+    def request(self, name: str, options: list[str]) -> pawl.Lock:
+        take = self.client.try_lock if "try" in options else self.client.lock
+        self.unreleased.add(lock := take(name, **protocol.options(options)))
+        return lock
+
+    def release(self, lock: pawl.Lock) -> None:
+        self.unreleased.discard(lock)
+        lock.release()
+
+    def close(self) -> None:
+        self.client.close()
+        say("event closed")
+
+    def finish(self) -> None:
+        """Close the client, and release the locks, also one that a thread receives meanwhile."""
+        protocol.closing.set()
+        closer = in_background(self.close)
+        while closer.is_alive() or self.unreleased:
+            with ThreadPoolExecutor(16) as pool:
+                pool.map(self.release, self.unreleased.copy())
+            closer.join(0.01)
+
     def while_leading(self, lock: pawl.Lock) -> None:
         self.leadership = lock
         say("event leading", lock.token)
@@ -174,24 +198,23 @@ class Driver:
             say("event change", event.revision, event.key, text(event))
 
     def take(self, thread: str, name: str, options: list[str]) -> None:
-        take = self.client.try_lock if "try" in options else self.client.lock
         try:
-            self.taken[thread].append(lock := take(name, **protocol.options(options)))
+            self.taken[thread].append(lock := self.request(name, options))
             say("event thread", thread, lock.token)
         except pawl.PawlError as error:
             say("event thread", thread, protocol.describe(error).split()[0])
 
     def drop(self, thread: str) -> None:
-        self.taken[thread].pop().release()
+        self.release(self.taken[thread].pop())
         say("event thread", thread, "dropped")
 
-    def bulk(self, locks: int, waiters: int, views: int, options: dict[str, Any]) -> None:
+    def bulk(self, locks: int, waiters: int, views: int, options: list[str]) -> None:
         def hold_some() -> None:
             for number in numbers:
-                self.locks.append(self.client.lock(f"bulk/{number}", **options))
+                self.locks.append(self.request(f"bulk/{number}", options))
 
         def wait() -> None:
-            self.locks.append(self.client.lock("gate", shared=True, **options))
+            self.locks.append(self.request("gate", ["shared", *options]))
 
         numbers = iter(range(locks))
         in_parallel(hold_some, min(locks, 16))
@@ -218,8 +241,7 @@ def main() -> None:
                 driver.execute(line.rstrip("\n").split(" "))
             except Exception as error:
                 say("error", protocol.describe(error))
-        protocol.closing.set()
-        protocol.forget_locks(driver)
+        driver.finish()
 
 
 if __name__ == "__main__":

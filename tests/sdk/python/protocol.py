@@ -90,11 +90,6 @@ def say_bulk_stats(
     say("ok", held, sum(bool(view.snapshot) for view in views), len(threads))
 
 
-def forget_locks(driver: Any) -> None:
-    """Drop the references to all locks, so that closing the client releases them."""
-    driver.lock, driver.locks, driver.taken = None, [], {}
-
-
 def sabotage() -> None:
     """Cancel the client's tasks, as a framework does that clears its event loop."""
     for task in asyncio.all_tasks():

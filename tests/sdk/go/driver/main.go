@@ -110,6 +110,7 @@ type driver struct {
 	resign func()
 	next   func() // runs in the background after the response, so that its events follow that
 
+	unreleased   sync.Map // has each *pawl.Lock as a key
 	leadership   atomic.Pointer[pawl.Lock]
 	lastView     *pawl.View
 	registration *pawl.Registration
@@ -159,7 +160,12 @@ func (d *driver) execute(ctx context.Context, command string, args []string) (an
 	case "held":
 		return d.lock != nil && d.lock.IsHeld(), nil
 	case "unlock":
-		return "", d.lock.Release(ctx)
+		return "", d.release(ctx, d.lock)
+	case "close":
+		d.next = func() {
+			d.client.Close()
+			say("event closed")
+		}
 	case "lead":
 		d.lead(ctx, args)
 	case "resign":
@@ -226,10 +232,37 @@ func (d *driver) history(ctx context.Context, key string) (string, error) {
 
 func (d *driver) request(ctx context.Context, name string, words []string) (*pawl.Lock, error) {
 	options, try := lockOptions(words)
+	take := d.client.Lock
 	if try {
-		return d.client.TryLock(ctx, name, options...)
+		take = d.client.TryLock
 	}
-	return d.client.Lock(ctx, name, options...)
+	lock, err := take(ctx, name, options...)
+	if err == nil {
+		d.unreleased.Store(lock, nil)
+	}
+	return lock, err
+}
+
+func (d *driver) release(ctx context.Context, lock *pawl.Lock) error {
+	d.unreleased.Delete(lock)
+	return lock.Release(ctx)
+}
+
+// finish closes the client, and releases the locks, also one that a goroutine receives meanwhile.
+func (d *driver) finish() {
+	var isClosed atomic.Bool
+	go func() {
+		d.client.Close()
+		isClosed.Store(true)
+	}()
+	for isLast := false; !isLast; time.Sleep(time.Millisecond) {
+		isLast = isClosed.Load()
+		var group sync.WaitGroup
+		for lock := range d.unreleased.Range {
+			group.Go(func() { _ = d.release(context.Background(), lock.(*pawl.Lock)) })
+		}
+		group.Wait()
+	}
 }
 
 func (d *driver) acquire(ctx context.Context, args []string) (int64, error) {
@@ -341,7 +374,6 @@ func (d *driver) queue(ctx context.Context, name string) (string, error) {
 	return text, err
 }
 
-// listen does not refer to the driver, whose locks must be unreachable when the client is closed.
 func listen(ctx context.Context, client *pawl.Client) {
 	client.OnConnection(func(bool) { panic("a faulty listener") })
 	client.OnConnection(func(isReachable bool) {
@@ -431,7 +463,7 @@ func (d *driver) drop(ctx context.Context, n int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	last := len(t.locks) - 1
-	failed(t.locks[last].Release(ctx))
+	failed(d.release(ctx, t.locks[last]))
 	t.locks = t.locks[:last]
 	say("event thread", n, "dropped")
 }
@@ -443,8 +475,8 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer client.Close()
 	d := &driver{client: client}
+	defer d.finish()
 	input := bufio.NewScanner(os.Stdin)
 	input.Buffer(nil, 16<<20)
 	for input.Scan() {
