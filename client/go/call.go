@@ -237,7 +237,7 @@ type headed interface{ GetHeader() *pb.ResponseHeader }
 
 // invoke sends one request and receives its response.
 func (c *Client) invoke(ctx context.Context, l *link, method string, in any, out headed, md metadata.MD, limit time.Duration) *failure {
-	ctx, cancel := withTimeout(metadata.NewOutgoingContext(ctx, md), limit)
+	ctx, cancel := context.WithTimeout(metadata.NewOutgoingContext(ctx, md), limit)
 	defer cancel()
 	var (
 		header, trailer metadata.MD

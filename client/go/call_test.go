@@ -332,21 +332,6 @@ func TestOnlyARejectedTokenEndsALock(t *testing.T) {
 	}
 }
 
-// A foreignContext is unknown to package context, which watches it with a goroutine.
-type foreignContext struct{ context.Context }
-
-func (foreignContext) Value(any) any { return nil }
-
-func TestACallMayEndTogetherWithAForeignContext(t *testing.T) {
-	for range 10_000 {
-		parent, end := context.WithCancel(t.Context())
-		ctx, cancel := withTimeout(foreignContext{parent}, time.Hour)
-		end()
-		cancel() // A nil error of the parent would now cause a panic.
-		<-ctx.Done()
-	}
-}
-
 // pawl's own method rejects a write that has neither a token nor a sequence number.
 func TestAnUnfencedWriteUsesEtcdsMethodInAFullCluster(t *testing.T) {
 	f := newFake(t, success)

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"maps"
 	"math/rand/v2"
-	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -98,9 +97,6 @@ func (c *Client) configure(cfg Config) (err error) {
 // program to release them. A lock that is still held is then logged, and is renewed until it is
 // released or the process exits. The connections are closed after the last lock.
 //
-// A lock of a closed client counts as released once the program can reach neither the [Lock] nor
-// its context. Close requests garbage collections to detect this.
-//
 // If the cluster confirms no release for Config.Timeout, the remaining keys expire. The error is
 // always nil.
 func (c *Client) Close() error {
@@ -147,15 +143,8 @@ func (c *Client) terminate(cause error) []*lease {
 	return slices.Collect(maps.Values(c.leases.byID))
 }
 
-// finish stops the engine after the last lease of a closed client. While a lock is in use, it
-// requests garbage collections, because an idle process would not find an unreachable lock.
+// finish stops the engine after the last lease of a closed client.
 func (c *Client) finish(all []*lease) {
-	interval := 10 * time.Millisecond
-	for _, l := range all {
-		for ; sleep(l.ctx, interval); interval = min(2*interval, time.Minute) {
-			runtime.GC()
-		}
-	}
 	for _, l := range all {
 		<-l.done
 	}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"runtime"
-	"runtime/debug"
 	"runtime/metrics"
 	"runtime/pprof"
 	"testing"
@@ -100,66 +99,27 @@ func TestALossEndsTheWaitOfClose(t *testing.T) {
 	}, pawl.TTL(time.Hour)), pawl.ErrLockLost)
 }
 
-func TestEachWayToUseALockIsAReference(t *testing.T) {
-	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // as in an idle process
+func TestCloseNeitherRequestsNorDependsOnACollection(t *testing.T) {
+	logged, before := pawl.CaptureLog(t), forcedCollections()
 	c := connect(t, pawl.Config{Timeout: time.Second})
-	kept := map[string]any{}
-	for name, keep := range map[string]func(*pawl.Lock) any{
-		"lock":    func(l *pawl.Lock) any { return l },
-		"context": func(l *pawl.Lock) any { return l.Context() },
-		"method":  func(l *pawl.Lock) any { return l.Put },
-		"txn":     func(l *pawl.Lock) any { return l.Txn(t.Context()) },
-		"derived": func(l *pawl.Lock) any {
-			_, cancel := context.WithTimeout(l.Context(), time.Hour)
-			return cancel
-		},
-	} {
-		kept[name] = keep(must(c.Lock(t.Context(), "reference/"+name, pawl.TTL(time.Hour))))
-	}
-	must(c.Lock(t.Context(), "reference/none", pawl.TTL(time.Hour)))
+	key := must(c.Lock(t.Context(), "no-variable", pawl.TTL(time.Hour))).Key()
+	defer client.Delete(t.Context(), key)
 	c.Close()
-	awaitQueue(t, "reference/none", 0)
-	for name := range kept {
-		if !isHeld(t, "reference/"+name) {
-			t.Errorf("a lock was released although the program has kept its %s", name)
-		}
-	}
-	clear(kept)
-	awaitQueue(t, "reference", 0)
-}
-
-func TestAnOpenClientKeepsALockWithoutAReference(t *testing.T) {
-	t.Parallel()
-	c := connect(t, pawl.Config{Timeout: time.Hour})
-	collected := make(chan struct{})
-	runtime.AddCleanup(must(c.Lock(t.Context(), "forgotten", pawl.TTL(time.Hour))), func(int) { close(collected) }, 0)
-	until(t, "the lock is collected", func() bool {
-		runtime.GC()
-		select {
-		case <-collected:
-			return true
-		default:
-			return false
-		}
-	})
-	_, err := client.Lock(t.Context(), "forgotten", pawl.Timeout(100*time.Millisecond))
+	equal(t, forcedCollections(), before)
+	equal(t, logged.Count("name=no-variable"), 1)
+	runtime.GC()
+	_, err := client.Lock(t.Context(), "no-variable", pawl.Timeout(500*time.Millisecond))
 	matches(t, err, pawl.ErrNotAcquired)
-	c.Close()
-	equal(t, isHeld(t, "forgotten"), false)
 }
 
-func TestAWorkerMayReleaseItsLocksByClosingItsClients(t *testing.T) {
-	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+func TestAWorkerWithAClientForEachJobLeaksNothing(t *testing.T) {
 	logged := pawl.CaptureLog(t)
 	descriptors := func() int { return len(must(os.ReadDir("/dev/fd"))) }
-	for range 1000 { // Among many timers, the runtime is slow to remove stopped ones.
-		defer time.AfterFunc(time.Hour, func() {}).Stop()
-	}
 	job := func(i int) {
 		c := must(pawl.Connect(pawl.Config{Timeout: time.Minute}))
 		defer c.Close()
 		lock := must(c.TryLock(t.Context(), "per-job", pawl.TTL(time.Hour)))
-		context.AfterFunc(lock.Context(), func() {})
+		defer lock.Release(t.Context())
 		must(c.View(lock.Context(), "per-job-config/"))
 		must(lock.Put(lock.Context(), "per-job-result", fmt.Sprint(i)))
 	}
@@ -173,20 +133,4 @@ func TestAWorkerMayReleaseItsLocksByClosingItsClients(t *testing.T) {
 	// The tests' shared client may have opened a connection, but a leak would grow with each job.
 	until(t, "the goroutines have ended", func() bool { return runtime.NumGoroutine() < goroutines+jobs/2 })
 	until(t, "the connections are closed", func() bool { return descriptors() < files+jobs/2 })
-}
-
-func TestCollectionsAreRequestedOnlyForAHeldLockAndAtGrowingIntervals(t *testing.T) {
-	c, before := connect(t, pawl.Config{Timeout: time.Second}), forcedCollections()
-	equal(t, c.WithLock(t.Context(), "collections", func(context.Context, *pawl.Lock) error { return nil }), nil)
-	must(c.Register(t.Context(), "collections-service", "", 0))
-	c.Close()
-	equal(t, forcedCollections(), before)
-
-	c = connect(t, pawl.Config{Timeout: time.Second})
-	lock := must(c.Lock(t.Context(), "collections"))
-	defer lock.Release(t.Context())
-	c.Close()
-	if n := forcedCollections() - before; n > 10 {
-		t.Errorf("Close has requested %d collections", n)
-	}
 }

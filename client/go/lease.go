@@ -59,7 +59,7 @@ type lease struct {
 	end     context.CancelCauseFunc
 	changed signal // raised when the lease is renewed or becomes invalid, or its lock is granted or released
 
-	isInUse   atomic.Bool             // The program has a reference to the lease's Lock, and has not released it.
+	isInUse   atomic.Bool             // The program has received the lease's Lock, and has not released it.
 	interrupt context.CancelCauseFunc // cancels the context of that Lock; set before isInUse
 
 	done      chan struct{} // closed after the revocation
@@ -216,16 +216,11 @@ func (l *lease) startClock() {
 	l.isTimed = true
 }
 
-// abandon records that the program no longer uses the lease, which ends it if the client is closed.
-func (l *lease) abandon() {
-	l.isInUse.Store(false)
-	l.changed.raise()
-	_ = l.err() // Only the check is needed.
-}
-
 // release ends the lease. It returns false if the lease was already lost.
 func (l *lease) release() bool {
-	l.abandon()
+	l.isInUse.Store(false)
+	l.changed.raise()
+	_ = l.err() // An expired lock counts as lost, even if no timer has fired yet.
 	l.end(ErrReleased)
 	return context.Cause(l.ctx) == ErrReleased
 }

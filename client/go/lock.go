@@ -147,7 +147,7 @@ func (c *Client) Lock(ctx context.Context, name string, options ...LockOption) (
 	o.request.TryOnly = o.timeout <= 0
 	o.request.QueueOnly = !o.request.TryOnly
 	w := waiter{client: c, lockOptions: o, deadline: time.Now().Add(max(o.timeout, 0)), warnedAt: time.Now()}
-	limited, cancel := withTimeout(ctx, time.Until(w.deadline.Add(c.timeout)))
+	limited, cancel := context.WithTimeout(ctx, time.Until(w.deadline.Add(c.timeout)))
 	defer cancel()
 	for {
 		l, err := w.wait(limited)

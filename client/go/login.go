@@ -14,7 +14,7 @@ func (c *Client) login(ctx context.Context, class trafficClass, l *link, limit t
 	if c.user == "" {
 		return nil, nil
 	}
-	ctx, cancel := withTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	var f *failure
 	token, err := c.token.get(ctx, c.loggingIn[class], func() (*string, error) {

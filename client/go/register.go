@@ -74,7 +74,7 @@ func (r *Registration) Update(ctx context.Context, value string) error {
 	r.mu.Lock()
 	r.value = value
 	r.mu.Unlock()
-	ctx, cancel := withTimeout(ctx, r.client.timeout)
+	ctx, cancel := context.WithTimeout(ctx, r.client.timeout)
 	defer cancel()
 	if err := r.writing.take(ctx); err != nil {
 		return r.client.notSent(err)

@@ -80,7 +80,7 @@ func write[T any, R response[T]](ctx context.Context, w *writer, method string, 
 	if err := w.check(); err != nil {
 		return nil, err
 	}
-	steps, cancel := withTimeout(ctx, c.timeout) // limits the steps before the write
+	steps, cancel := context.WithTimeout(ctx, c.timeout) // limits the steps before the write
 	defer cancel()
 	sequence, err := c.slots.take(steps)
 	if err != nil {

@@ -3,7 +3,6 @@ package pawl
 import (
 	"context"
 	"fmt"
-	"runtime"
 	"time"
 
 	"google.golang.org/grpc"
@@ -86,8 +85,6 @@ func (l *lease) needsConfirmation() bool {
 	return l.ctx.Err() == nil && l.confirmedUntil()-now() < l.ttl/3
 }
 
-type lockContextKey struct{}
-
 // hold returns the lock and starts its expiry clock, if the lock is granted and neither the
 // lease nor the confirmation is about to expire, as they may be after a pause or an outage.
 func (l *lease) hold() (_ *Lock, isGranted bool) {
@@ -101,12 +98,8 @@ func (l *lease) hold() (_ *Lock, isGranted bool) {
 	l.isTimed = true
 	lock := &Lock{lease: l, key: p.key, token: p.token, holderToken: p.holderToken}
 	lock.writer = writer{l.client, fence(p.key, p.token), lock}
-	// The context refers to the lock, so code that has only the context still counts as its user.
-	// The lease reaches derived contexts, and so the lock, only until it cancels them.
-	ctx, interrupt := context.WithCancelCause(l.ctx)
-	lock.ctx, l.interrupt = context.WithValue(ctx, lockContextKey{}, lock), interrupt
+	lock.ctx, l.interrupt = context.WithCancelCause(l.ctx)
 	l.isInUse.Store(true)
-	runtime.AddCleanup(lock, (*lease).abandon, l)
 	return lock, true
 }
 

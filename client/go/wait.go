@@ -74,33 +74,6 @@ func joined(ctx, other context.Context) (context.Context, context.CancelFunc) {
 	return ctx, func() { stop(); cancel(nil) }
 }
 
-// withTimeout is like [context.WithTimeout], but cancel also drops the reference to ctx. The
-// runtime may keep a stopped timer until it is due, which would keep a [Lock] reachable through its
-// context, and so delay [Client.Close].
-func withTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
-	parent := &indirectContext{}
-	parent.Store(&ctx)
-	child, cancel := context.WithTimeout(parent, d)
-	return child, func() { cancel(); parent.Store(&cancelled) }
-}
-
-// cancelled replaces the parent of a cancelled context. Its Err must not be nil, because package
-// context may have seen the end of the former parent.
-var cancelled = func() context.Context {
-	ctx, cancel := context.WithCancel(context.Background())
-	cancel()
-	return ctx
-}()
-
-type indirectContext struct {
-	atomic.Pointer[context.Context]
-}
-
-func (c *indirectContext) Deadline() (time.Time, bool) { return (*c.Load()).Deadline() }
-func (c *indirectContext) Done() <-chan struct{}       { return (*c.Load()).Done() }
-func (c *indirectContext) Err() error                  { return (*c.Load()).Err() }
-func (c *indirectContext) Value(key any) any           { return (*c.Load()).Value(key) }
-
 // sleep waits for d. It returns false if ctx is done first.
 func sleep(ctx context.Context, d time.Duration) bool {
 	select {
