@@ -7,7 +7,7 @@
   <!-- packaging/set-names writes the group. -->
   <groupId>invalid.pawl</groupId>
   <artifactId>pawl</artifactId>
-  <version>0.3.0</version>
+  <version>0.4.0</version>
 
   <name>pawl</name>
   <description>Fenced locks, elections and live configuration with pawl</description>

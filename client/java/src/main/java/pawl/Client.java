@@ -29,7 +29,7 @@ public final class Client extends KeyWriter implements AutoCloseable {
     subscription = new Subscription(leases);
     watches = new Watches(transport);
     session = new Session(leases);
-    locks = new Locks(this);
+    locks = new Locks(leases, session);
   }
 
   /** Returns a key with its value, or nothing if it does not exist. */
@@ -264,14 +264,13 @@ public final class Client extends KeyWriter implements AutoCloseable {
    * all locks to stop: {@link Lock#isHeld} becomes false, and leader tasks are interrupted. Later
    * calls throw {@link NotAppliedException}. If no member responds, the leases expire.
    *
-   * <p>A lock is renewed until the program releases it, or has no reference to it. This method
-   * waits for that for up to the timeout, unless a leader task of this client calls it, and logs
-   * the remaining locks as an error. They can still be released afterwards.
+   * <p>A lock is renewed until the program releases it. This method waits for that for up to the
+   * timeout, unless a leader task of this client calls it, and logs the remaining locks as an
+   * error. They can still be released afterwards.
    */
   @Override
   public void close() {
     transport.isClosed = true;
-    transport.reachable.removeListeners(); // They may refer to a lock.
     Deadline end = locks.askHoldersToStop();
     watches.failAll(Transport.closedError());
     locks.drain(end, !Election.isTaskOf(this));
@@ -290,7 +289,7 @@ public final class Client extends KeyWriter implements AutoCloseable {
 
   /** Registers a new lock and returns it. If the client has terminated, the lock is released. */
   Lock addLock(Lock lock) {
-    locks.open.add(lock);
+    locks.add(lock);
     if (transport.isClosed || transport.ended.isDone()) {
       lock.release();
       transport.checkAcceptsWork();

@@ -1,6 +1,5 @@
 package pawl;
 
-import java.lang.ref.Reference;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 
@@ -49,7 +48,7 @@ public final class Lock extends KeyWriter implements AutoCloseable {
    */
   private void review() {
     Deadline confirmedUntil = client.subscription.confirmedUntil(lease);
-    if (isHeld() && confirmedUntil.isBefore(lease.validUntil)) {
+    if ((isHeld() || isKept()) && confirmedUntil.isBefore(lease.validUntil)) {
       client.transport.background.at(confirmedUntil, lease::changed);
     }
   }
@@ -125,9 +124,8 @@ public final class Lock extends KeyWriter implements AutoCloseable {
    */
   public void release() {
     giveUp();
+    client.locks.remove(this);
     lease.revoke();
-    client.locks.open.remove(this);
-    Reference.reachabilityFence(this); // A closed client releases a lock without a reference.
   }
 
   /** Does the same as {@link #release()}. */
@@ -152,10 +150,12 @@ public final class Lock extends KeyWriter implements AutoCloseable {
         && client.subscription.lossOf(lease) == null;
   }
 
+  /** Ends the lock, also one whose holder was asked to stop. A release in progress continues. */
   void lose(String reason) {
-    if (ended.complete(reason)) {
-      lease.stop();
+    if (ended.complete(reason) || lease.needsRevoke) {
+      lease.stop(); // It expires, because its holder may still be working.
     }
+    client.locks.remove(this);
   }
 
   /** Returns why the lock is not held. */

@@ -26,11 +26,6 @@ final class Signal {
     set(state);
   }
 
-  synchronized void removeListeners() {
-    listeners.clear();
-    delivered.clear();
-  }
-
   synchronized void set(boolean now) {
     state = now;
     for (int i = 0; i < listeners.size(); i++) {

@@ -75,7 +75,6 @@ final class Timer {
   private void run() {
     for (Runnable task = takeOrEnd(); task != null; task = takeOrEnd()) {
       task.run();
-      task = null; // It may refer to a lock, which a closed client would then keep.
     }
   }
 

@@ -233,7 +233,7 @@ final class Transport {
   }
 
   private synchronized void reportOutage(Deadline since) {
-    if (since.equals(failingSince) && !ended.isDone()) {
+    if (since.equals(failingSince) && !isClosed) {
       reachable.set(false);
     }
   }

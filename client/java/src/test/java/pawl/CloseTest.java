@@ -9,14 +9,12 @@ import static pawl.Programs.inThread;
 
 import com.sun.management.UnixOperatingSystemMXBean;
 import java.lang.management.ManagementFactory;
-import java.lang.ref.Reference;
 import java.lang.ref.WeakReference;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.atomic.AtomicReference;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
@@ -54,12 +52,6 @@ class CloseTest {
         .toList();
   }
 
-  private static long countCollections() {
-    return ManagementFactory.getGarbageCollectorMXBeans().stream()
-        .mapToLong(collector -> collector.getCollectionCount())
-        .sum();
-  }
-
   /** Begins to close a client, and returns when it has asked the holder of a lock to stop. */
   private static Thread beginClose(Client closed, Lock lock) throws InterruptedException {
     Thread closer = Background.daemon("test", closed::close);
@@ -79,15 +71,12 @@ class CloseTest {
   }
 
   @Test
-  void releasesTheLocksThatNobodyCanRelease(Client client, TestServer server) throws Exception {
+  void revokesAllLeasesExceptThatOfALostLock(Client client, TestServer server) throws Exception {
     try (Log log = new Log()) {
       Lock broken;
       try (Client closed = server.builder().timeout(HOUR).connect()) {
         closed.put("k", "This opens a session.");
         closed.register("l/registered", "", HOUR);
-        closed.lock("l/dropped", LONG);
-        listenWithTheLock(closed, closed.lock("l/listened", LONG));
-        inThread(() -> closed.getLock("l/ended", LONG).lockAndGetFence()).thread().join();
         broken = closed.lock("l/broken", LONG);
         client.delete(broken.key());
         broken.lost().get();
@@ -99,31 +88,26 @@ class CloseTest {
     }
   }
 
-  private static void listenWithTheLock(Client client, Lock lock) {
-    lock.lost().thenRun(lock::release);
-    client.onConnection(_ -> lock.isHeld());
-  }
-
   @Test
-  void idleTimerHasNoReferenceToItsLastTask(Client client) throws Exception {
-    var task = new AtomicReference<>(new CountDownLatch(1));
-    var weak = new WeakReference<>(task.get());
-    client.transport.background.at(Deadline.now(), task.get()::countDown);
-    task.getAndSet(null).await();
-    await(
-        () -> {
-          System.gc();
-          return weak.refersTo(null);
-        });
-  }
-
-  @Test
-  void openClientKeepsALockWithoutAReference(Client client) throws Exception {
-    Lease lease = client.lock("l", LONG.withTtl(Duration.ofSeconds(3))).lease;
+  void neitherRequestsNorDependsOnACollection(Client client, TestServer server) throws Exception {
+    Client closed = server.builder().timeout(BRIEF).connect();
+    closed.lock("l/dropped", LONG);
+    inThread(() -> closed.getLock("l/ended", LONG).lockAndGetFence()).thread().join();
+    var holder = new AtomicReference<>(new Object());
+    var old = new WeakReference<>(holder.get());
+    System.gc(); // From now on, only a full collection frees the object.
+    holder.set(null);
+    try (Log log = new Log()) {
+      closed.close();
+      String error = log.errors().getFirst();
+      assertTrue(error.contains("l/dropped") && error.contains("l/ended"), error);
+    }
+    assertFalse(old.refersTo(null));
     System.gc();
-    Deadline before = lease.validUntil;
-    await(() -> before.isBefore(lease.validUntil));
-    assertTrue(client.tryLock("l").isEmpty());
+    closed.close();
+    assertEquals(2, client.getPrefix("l/").size());
+    client.deletePrefix("l/");
+    closed.transport.ended.get();
   }
 
   @Test
@@ -175,9 +159,7 @@ class CloseTest {
     Client closed = server.builder().timeout(BRIEF).connect();
     Lock lock = closed.lock("slow", LONG.withTtl(Duration.ofSeconds(3)).withDelay(HOUR));
     try (Log log = new Log()) {
-      long collections = countCollections();
       closed.close();
-      assertTrue(countCollections() - collections < 20);
       assertTrue(closed.locks.askHoldersToStop().hasPassed()); // A second close() does not wait.
       assertEquals(1, log.errors().size());
       Deadline before = lock.lease.validUntil;
@@ -197,26 +179,12 @@ class CloseTest {
     Client closed = server.builder().timeout(BRIEF).connect();
     closed.getLock("l", LONG).lock();
     closed.getLock("l", LONG).lock();
-    closed.close(); // It collects garbage several times.
+    closed.close();
     closed.getLock("l").unlock();
     assertTrue(client.tryLock("l").isEmpty());
     assertThrows(LockLostException.class, closed.getLock("l")::lock);
     closed.getLock("l").unlock();
     assertTrue(client.holder("l").isEmpty());
-  }
-
-  @Test
-  void releasesALockWhoseReferenceGoesLater(Client client, TestServer server) throws Exception {
-    var closed = new AtomicReference<>(server.builder().timeout(BRIEF).connect());
-    Transport transport = closed.get().transport;
-    var lock = new AtomicReference<>(closed.get().lock("l/plain", LONG));
-    closed.get().getLock("l/reentrant", LONG).lock();
-    closed.get().register("k", "v", HOUR);
-    closed.getAndSet(null).close();
-    assertFalse(client.holder("l/plain").isEmpty());
-    lock.set(null);
-    transport.ended.get();
-    assertEquals(List.of(), client.getPrefix(""));
   }
 
   @Test
@@ -266,10 +234,9 @@ class CloseTest {
       puts.take();
       beginClose(closed, lock);
       await(other::isStopped);
-      synchronized (closed.locks) { // The first sweep has ended.
+      synchronized (closed.locks) { // The first revocations have ended.
         assertEquals(1, member.requests("lease/revoke").size());
       }
-      Reference.reachabilityFence(lock);
     }
   }
 
@@ -312,24 +279,10 @@ class CloseTest {
   void leaderTaskWaitsForTheLocksOfAnotherClient(Client client, TestServer server)
       throws Exception {
     Client closed = server.builder().timeout(HOUR).connect();
-    closed.lock("other", LONG);
+    Lock other = closed.lock("other", LONG);
+    other.lost().whenCompleteAsync((_, _) -> other.release());
     client.lead("l", "me", _ -> closed.close());
     assertTrue(closed.transport.ended.isDone());
-  }
-
-  @Test
-  void collectsNoGarbageForALeadership(TestServer server) throws Exception {
-    Client closed = server.builder().timeout(Duration.ofSeconds(1)).connect();
-    lead(closed, this::work);
-    working.get();
-    var holder = new AtomicReference<>(new Object());
-    var old = new WeakReference<>(holder.get());
-    System.gc(); // From now on, only a full collection frees the object.
-    holder.set(null);
-    closed.close();
-    finish.complete(null);
-    closed.transport.ended.get();
-    assertFalse(old.refersTo(null));
   }
 
   @Test
@@ -338,8 +291,9 @@ class CloseTest {
     var before = Thread.getAllStackTraces().keySet();
     List<Long> descriptors = new ArrayList<>();
     for (int job = 0; job < 10; job++) {
-      try (Client client = server.builder().timeout(HOUR).connect()) {
-        client.tryLock("l", LONG).orElseThrow().put("k", "v");
+      try (Client client = server.builder().timeout(HOUR).connect();
+          Lock lock = client.tryLock("l", LONG).orElseThrow()) {
+        lock.put("k", "v");
       }
       for (Thread thread : Thread.getAllStackTraces().keySet()) {
         if (thread.getName().startsWith("pawl-") && !before.contains(thread)) {
