@@ -155,7 +155,6 @@ def simulated(test: Callable[..., Awaitable[None]]) -> Callable[..., None]:
         with (
             patch.object(_base, "time", module),
             patch.object(logging.getLogger(), "handlers", [*logging.getLogger().handlers, crashes]),
-            patch("gc.collect"),  # Each simulated second after a close would cost a collection.
             patch.multiple(_http.Channel, post=member.post, stream=member.stream),
         ):
             asyncio.run(main(member, arguments), loop_factory=lambda: loop)

@@ -3,26 +3,16 @@
 import asyncio
 import gc
 import os
-import threading
 import time
-from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
-from contextvars import Context, ContextVar
+from unittest.mock import patch
 
 import pytest
 from conftest import wait_until
 
 import pawl
 from pawl.testing import Server
-
-
-@pytest.fixture
-def no_collections() -> Iterator[None]:
-    """Behave as an idle process, in which nothing starts the garbage collector."""
-    gc.disable()
-    yield
-    gc.enable()
 
 
 def has_ended(client: pawl.Client) -> bool:
@@ -33,19 +23,36 @@ def errors(caplog: pytest.LogCaptureFixture) -> list[str]:
     return [record.getMessage() for record in caplog.records if record.levelname == "ERROR"]
 
 
-def test_lock_without_a_variable_is_held_until_the_close(
-    server: Server, client: pawl.Client, name: str
+@pytest.mark.parametrize("interface", ["blocking", "asyncio"])
+def test_close_neither_requests_nor_depends_on_a_collection(
+    server: Server, client: pawl.Client, name: str, interface: str, caplog: pytest.LogCaptureFixture
 ) -> None:
-    with server.connect(timeout=600) as other:
-        token = other.try_lock(name, ttl=600, delay=600).token
+    async def main() -> None:
+        with patch("gc.collect") as collect:
+            if interface == "blocking":
+                with server.connect(timeout=2) as blocking:
+                    blocking.lock(name, ttl=600)
+            else:
+                async with pawl.aio.connect(server.endpoint, timeout=2) as other:
+                    await other.lock(name, ttl=600)
+        assert not collect.called
         gc.collect()
-        other.put(name, "A release would have been sent before this write.")
-        assert [key.token for key in client.queue(name)] == [token]
-    assert not client.holder(name)
-    assert has_ended(other)
+        with pytest.raises(pawl.NotAcquired):
+            await asyncio.to_thread(client.lock, name, timeout=0.5)
+
+    asyncio.run(main())
+    [error] = errors(caplog)
+    assert name in error
+    client.delete_prefix(name)
 
 
-@pytest.mark.parametrize("style", ["lead", "release", "handed over", "dropped"])
+def test_open_client_forgets_a_lost_lock(client: pawl.Client, name: str) -> None:
+    lock = client.lock(name, ttl=600)
+    client.delete(lock.key)
+    wait_until(lambda: not client._core._connection.locks)
+
+
+@pytest.mark.parametrize("style", ["lead", "release", "handed over"])
 def test_close_waits_until_the_program_has_released_its_lock(
     server: Server, client: pawl.Client, name: str, style: str, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -70,8 +77,6 @@ def test_close_waits_until_the_program_has_released_its_lock(
         elif style == "release":
             work(lock := other.lock(name, ttl=600, delay=600))
             lock.release()
-        elif style == "dropped":
-            work(other.lock(name, ttl=600, delay=600))
         else:
             lock = pool.submit(other.lock, name, ttl=600).result()
             with pytest.raises(pawl.LockLost), lock:
@@ -111,41 +116,19 @@ def test_close_waits_for_no_lost_lock(server: Server, client: pawl.Client, name:
     after.release()
 
 
-def test_write_in_flight_at_the_close_keeps_no_lock(
-    server: Server, client: pawl.Client, name: str
-) -> None:
-    def work() -> None:
-        lock = other.lock(name, ttl=600)
-        with suppress(pawl.Fenced):
-            lock._run(fail_after_the_close(lock._core))
-
-    async def fail_after_the_close(lock: pawl.aio.Lock) -> None:
-        writing.set()
-        await lock.wait_lost()
-        await lock.put(name, "")
-
-    writing = threading.Event()
-    with ThreadPoolExecutor() as pool, server.connect(timeout=600) as other:
-        pool.submit(work)
-        assert writing.wait(60)
-    assert not client.holder(name)
-
-
-@pytest.mark.usefixtures("no_collections")
-@pytest.mark.parametrize("has_cycle", [False, True])
 @pytest.mark.parametrize("interface", ["blocking", "asyncio"])
-def test_worker_that_never_releases_keeps_no_lock_thread_or_descriptor(
-    server: Server, name: str, interface: str, has_cycle: bool
+def test_worker_that_closes_its_clients_keeps_no_thread_or_descriptor(
+    server: Server, name: str, interface: str
 ) -> None:
     def job() -> None:
         with server.connect(timeout=1) as client:
-            state: list[object] = [client.lock(name, ttl=600, timeout=30)]
-            state.append(state if has_cycle else None)
+            lock = client.lock(name, ttl=600, timeout=30)
+        lock.release()
 
     async def async_job() -> None:
         async with pawl.aio.connect(server.endpoint, timeout=1) as client:
-            state: list[object] = [await client.lock(name, ttl=600, timeout=30)]
-            state.append(state if has_cycle else None)
+            lock = await client.lock(name, ttl=600, timeout=30)
+        await lock.release()
 
     def resources() -> set[tuple[str, str]]:
         return {(kind, n) for kind in ("task", "fd") for n in os.listdir(f"/proc/self/{kind}")}
@@ -161,50 +144,6 @@ def test_worker_that_never_releases_keeps_no_lock_thread_or_descriptor(
     asyncio.run(main())
     with server.connect(timeout=30) as client:
         assert not client.holder(name)
-
-
-@pytest.mark.usefixtures("no_collections")
-def test_close_releases_a_lock_in_a_garbage_cycle(
-    server: Server, client: pawl.Client, name: str
-) -> None:
-    with server.connect(timeout=600) as other:
-        cycle: list[object] = [other.lock(name, ttl=600)]
-        cycle.append(cycle)
-        del cycle
-    assert not client.holder(name)
-
-
-def test_thread_keeps_no_task_or_context_that_refers_to_a_lock(
-    server: Server, client: pawl.Client, name: str
-) -> None:
-    def job() -> None:
-        ContextVar[list[pawl.Lock]]("job").set(locks := [])
-        locks.append(other.lock(name, ttl=600))
-
-    with server.connect(timeout=10) as other:
-        Context().run(job)
-    assert not client.holder(name)
-
-
-def test_asyncio_engine_keeps_no_task_or_context_that_refers_to_a_lock(
-    server: Server, client: pawl.Client, name: str
-) -> None:
-    async def job(other: pawl.aio.Client) -> pawl.aio.Lock:
-        ContextVar[list[pawl.aio.Lock]]("job").set(locks := [])
-        locks.append(await other.lock(name, ttl=600))
-        return locks[0]
-
-    async def main() -> None:
-        async with pawl.aio.connect(server.endpoint, timeout=1) as other:
-            with client.lock(name):
-                await other.get(name)  # An idle connection keeps the context that has opened it.
-                task = asyncio.create_task(job(other))
-                await asyncio.to_thread(wait_until, lambda: len(client.queue(name)) == 2)
-            await task
-            del task
-        await asyncio.to_thread(wait_until, lambda: not client.holder(name))
-
-    asyncio.run(main())
 
 
 def test_block_may_close_its_client(server: Server, client: pawl.Client, name: str) -> None:
@@ -244,7 +183,6 @@ def test_asyncio_close_waits_for_a_block(
 
     async def main() -> None:
         async with pawl.aio.connect(server.endpoint, timeout=600) as other:
-            await other.lock(name + "/without-a-variable", ttl=600)
             task = asyncio.create_task(work(other, working := asyncio.Event()))
             await working.wait()
         assert isinstance(task.exception(), pawl.LockLost)
@@ -270,23 +208,22 @@ def test_asyncio_listener_continues_after_it_has_closed_its_client(
     asyncio.run(main())
 
 
-@pytest.mark.parametrize("ending", ["released", "dropped", "kept", "entered"])
-def test_end_of_the_event_loop_releases_no_referenced_lock(
+@pytest.mark.parametrize("ending", ["released", "kept", "entered"])
+def test_end_of_the_event_loop_releases_no_lock(
     server: Server, client: pawl.Client, name: str, ending: str
 ) -> None:
-    async def main() -> pawl.aio.Lock | None:
+    async def main() -> None:
         async with other:
             lock = await other.lock(name, ttl=600)
             if ending == "entered":
                 await lock.__aenter__()
         if ending == "released":
             await lock.release()
-        return None if ending == "dropped" else lock
 
     other = pawl.aio.connect(server.endpoint, timeout=1)
     asyncio.run(main())
     asyncio.run(other.close())
-    assert bool(client.holder(name)) == (ending in ("kept", "entered"))
+    assert bool(client.holder(name)) == (ending != "released")
 
 
 def test_lock_can_be_examined_after_its_event_loop_has_ended() -> None:

@@ -43,14 +43,14 @@ except KeyboardInterrupt:
         assert process.communicate()[0] == "1\n"
 
 
-def test_lock_of_a_late_thread_is_released_at_exit(
+def test_client_stays_open_for_a_thread_that_outlasts_the_main_thread(
     server: Server, client: pawl.Client, name: str
 ) -> None:
     code = """
 def late():
     threading.main_thread().join()
-    lock = client.lock(name, ttl=600)
-    print(lock.is_held)
+    with client.lock(name, ttl=600) as lock:
+        print(lock.is_held)
 threading.Thread(target=late).start()
 """
     assert start(server, name, code).communicate()[0] == "True\n"
@@ -82,20 +82,6 @@ working.wait()
     output = start(server, name, code).communicate(timeout=60)[0]
     assert sorted(re.findall(f"'{name}/(\\w+)'", output)) == ["daemon", "global"]
     assert len(client.get_prefix(name)) == 2
-
-
-def test_exit_releases_a_lock_that_was_dropped_after_the_close(
-    server: Server, client: pawl.Client, name: str
-) -> None:
-    code = """
-def main():
-    with pawl.connect(sys.argv[1], timeout=2) as client:
-        cycle = [client.lock(name, ttl=600)]
-        cycle.append(cycle)
-main()
-"""
-    assert "still held" in start(server, name, code).communicate(timeout=60)[0]
-    assert not client.get_prefix(name)
 
 
 def test_close_in_a_signal_handler_keeps_the_lock_of_its_thread(server: Server, name: str) -> None:

@@ -3,7 +3,6 @@
 import _thread
 import asyncio
 import logging
-import math
 import os
 import sys
 import time
@@ -49,8 +48,7 @@ async def next_change(changed: asyncio.Event, timeout: float | None = None) -> N
     """Wait until the event is set again, or `timeout` has passed."""
     changed.clear()
     with suppress(TimeoutError):
-        # Even a cancelled timer keeps the caller's context variables until it is due.
-        async with asyncio.timeout(None if timeout == math.inf else timeout):
+        async with asyncio.timeout(timeout):
             await changed.wait()
 
 

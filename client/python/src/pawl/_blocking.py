@@ -6,7 +6,6 @@ Functions that the application passes run in the calling thread. Listeners run i
 import asyncio
 import inspect
 import threading
-import weakref
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Iterable, Sequence
 from contextlib import closing
 from datetime import datetime
@@ -236,9 +235,7 @@ class Client(Writer):
         core = self._core.lock(
             name, ttl=ttl, timeout=timeout, delay=delay, shared=shared, permits=permits, owner=owner
         )
-        lock = Lock(core, self._thread)
-        core._is_kept = True  # This comes last, because a signal handler may run in any call.
-        return lock
+        return Lock(core, self._thread)
 
     def try_lock(
         self,
@@ -408,10 +405,10 @@ class Client(Writer):
     def close(self) -> None:
         """Ask the lock holders to stop, end all views and registrations, and reject new calls.
 
-        `is_held` becomes false, but a lock is renewed until the program releases it or has no
-        reference to it. This call waits up to the timeout for that, unless it is made inside a
-        lock's block. The thread and the connections end after the last lock. When Python exits, the
-        client is closed, and a lock that is still held after the wait expires.
+        `is_held` becomes false, but a lock is renewed until the program releases it. This call
+        waits up to the timeout for that, unless it is made inside a lock's block. A lock that is
+        still held is then logged as an error. The thread and the connections end after the last
+        lock. When Python exits, the client is closed, and a lock that is still held expires.
         """
         self._thread.close(waits=not self._core._connection.is_in_block(threading.current_thread()))
 
@@ -460,8 +457,7 @@ class Lock(Writer):
     """A lock, as returned by `Client.lock()`. Its writes are applied only while it is held.
 
     Leaving a `with` block releases the lock. If the lock was lost before the end of the block, the
-    block raises `LockLost`. Without a block, the lock is held until `release()`, or until the
-    client is closed and the program has no reference to the lock.
+    block raises `LockLost`. Without a block, the lock is held until `release()`.
 
     Raises:
         LockLost: The lock was lost before the end of the block.
@@ -480,15 +476,13 @@ class Lock(Writer):
 
     def __init__(self, core: aio.Lock, thread: LoopThread) -> None:
         super().__init__(core, thread)
-        # A signal handler may raise before the caller has the lock, or while `with` exits.
-        core._owner = weakref.ref(self, lambda _: thread.post(core._release_orphan))
         try:
             thread.run(core._acquire(), is_wait=True)
+            self.name, self.key = core.name, core.key
+            self.token, self.holder_token = core.token, core.holder_token
         except BaseException:  # A KeyboardInterrupt may coincide with the grant.
             self.release()
             raise
-        self.name, self.key = core.name, core.key
-        self.token, self.holder_token = core.token, core.holder_token
 
     @property
     def is_held(self) -> bool:
@@ -522,15 +516,21 @@ class Lock(Writer):
         If no member responds, a warning is logged, and the lock expires after its TTL.
         """
         self._core._inside = None
-        self._thread.finish(self._core.release)
+        try:
+            self._thread.finish(self._core.release)
+        except BaseException:  # A signal handler may have raised before the release began.
+            self._thread.post(self._core._start_release)
+            raise
 
     def __enter__(self) -> Lock:
-        self._core._is_kept = False
         self._core._enter_once()
-        self._core._inside = threading.current_thread()
-        if not self.is_held:
+        try:
+            self._core._inside = threading.current_thread()
+            if not self.is_held:
+                raise self.loss or Fenced(f"lock {self.name!r} was released")
+        except BaseException:  # A signal handler may raise too.
             self.release()
-            raise self.loss or Fenced(f"lock {self.name!r} was released")
+            raise
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:

@@ -10,10 +10,8 @@ import inspect
 import itertools
 import math
 import random
-import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import asynccontextmanager
-from contextvars import Context
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -124,7 +122,7 @@ class Loop:
     def _start(self) -> None:
         self.task = self._connection.spawn(self._run())
         self.task.set_name(f"pawl: {self._name}")
-        self.task.add_done_callback(self._on_stream_done, context=Context())
+        self.task.add_done_callback(self._on_stream_done)
 
     def _on_stream_done(self, task: asyncio.Task[None]) -> None:
         error = asyncio.CancelledError() if task.cancelled() else task.exception()
@@ -150,8 +148,7 @@ class Connection:
         self.idle_timeout = max(self.timeout, 0.3)  # In seconds. A stream idle for this long fails.
         self.end: errors.NotApplied | None = None  # Why the client rejects new work, if it does.
         self.on_end: set[Callable[[], object]] = set()
-        # The locks that are requested and not yet released. A lease refers to its lock until `end`.
-        self.locks: weakref.WeakSet[Lock] = weakref.WeakSet()
+        self.locks: set[Lock] = set()  # Those that are requested, and neither released nor lost.
         self.process = Process()
         self._settings = settings
         self._served_at = self._warned_at = self._yielded_at = -math.inf
@@ -320,10 +317,9 @@ class Connection:
 
     def spawn[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Run `work` in the background, at most until the engine shuts down."""
-        # A copy of the caller's context variables could keep a reference to a lock for ever.
-        task = asyncio.create_task(work, context=Context())
+        task = asyncio.create_task(work)
         self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard, context=Context())
+        task.add_done_callback(self._tasks.discard)
         if self._is_shut_down:
             task.cancel()
         return task
@@ -364,7 +360,7 @@ class Connection:
 
     def is_in_block(self, caller: object) -> bool:
         """Return whether a task or thread would wait in vain for its own block. Thread-safe."""
-        return any(lock._inside is caller for lock in self.locks)
+        return any(lock._inside is caller for lock in self.locks.copy())
 
     async def finish_revocations(self) -> None:
         """Wait for the pending revocations, however many, while the cluster serves requests."""

@@ -398,7 +398,7 @@ class Channel:
                 raise
             finally:
                 route.member.attempts.discard(self)
-                self._task = None  # Its result may be a lock, which must not stay referenced.
+                self._task = None  # Its result may be large.
 
     @contextmanager
     def _failures(self, route: Route) -> Iterator[None]:

@@ -7,7 +7,6 @@ import os
 import random
 import socket
 import threading
-import weakref
 from collections.abc import Generator
 from typing import Any
 
@@ -76,8 +75,6 @@ class Lock(Writer):
         self._loop: asyncio.AbstractEventLoop | None = None  # None until the wait begins.
         self._lease: Lease | None = None
         self._changed = asyncio.Event()
-        self._owner: object = None  # A weak reference to the blocking lock, until the release.
-        self._is_kept = False  # It outlives the blocking lock, because no block has entered it.
         self._revocation: asyncio.Task[None] | None = None
         # The first item records how the lock ended: a LockLost for a loss, or None for a release.
         # This is a list because any thread may detect the end, and append() is atomic.
@@ -258,6 +255,14 @@ class Lock(Writer):
     def _notify(self) -> None:
         self._changed.set()
         self._detect_loss()
+        # A holder that was asked to stop can still lose its lock.
+        lease, connection = self._lease, self._connection
+        if connection.end and self.token and lease and not connection.leases.is_valid(lease):
+            self._stop_renewing(lease)
+
+    def _stop_renewing(self, lease: Lease) -> None:
+        self._connection.leases.forget(lease)
+        self._connection.closing.remove(self)
 
     def _drop_lease(self) -> None:
         lease, self._lease = self._lease, None
@@ -274,28 +279,17 @@ class Lock(Writer):
     # ---- release and loss
 
     def _start_release(self) -> None:
-        self._owner = None
         self._changed.set()
         self._end_hold()
-        self._connection.locks.discard(self)
+        self._connection.closing.remove(self)
         self._drop_lease()
 
     def _stop(self) -> None:
-        """End a wait, or ask the holder to stop. Only the program then refers to this object."""
-        lease = self._lease
-        if not self.token or not lease or lease.end:
-            self._start_release()
+        """Ask the holder to stop, or end a wait."""
+        if self.token:
+            self._notify()
         else:
-            self._end_hold()
-            lease.notify = lambda: None
-            self._connection.closing.locks.append((weakref.ref(self), self.name, lease))
-
-    def _release_orphan(self) -> None:
-        if self._is_kept and self.is_held:
-            return
-        if self.is_held:
-            log.warning("lock %r was garbage-collected while still held; releasing it", self.name)
-        self._start_release()
+            self._start_release()
 
     def _end_hold(self) -> None:
         """Make `is_held` false, but keep the lease, so that no other client gets the lock yet."""
@@ -337,7 +331,7 @@ class Lock(Writer):
 
     def _handle_end(self) -> None:
         if self._lease and self.loss not in (None, self._closed):
-            self._connection.leases.forget(self._lease)
+            self._stop_renewing(self._lease)
         self._ended.set()
         if self.loss and isinstance(self._inside, asyncio.Task) and not self._has_cancelled:
             self._has_cancelled = True

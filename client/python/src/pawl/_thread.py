@@ -16,7 +16,6 @@ import time
 import weakref
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
-from contextvars import Context
 from typing import Any
 
 from ._base import log, now
@@ -108,7 +107,7 @@ class LoopThread:
             util.register_after_fork(self, LoopThread._add_finalizer)
         try:
             with self._starting:
-                self._start_with(Context().run(_Loop))
+                self._start_with(_Loop())
         except (OSError, RuntimeError) as error:
             raise NotApplied(f"cannot start the client's background thread: {error}") from error
 
@@ -130,8 +129,7 @@ class LoopThread:
         """Have the loop call `function`. Return False if this process has no running loop."""
         with suppress(RuntimeError):  # The loop is closed.
             if self._loop and not self.process.is_forked and not sys.is_finalizing():
-                # The caller's context variables may refer to a lock, so the loop gets no copy.
-                self._loop.call_soon_threadsafe(function, context=Context())
+                self._loop.call_soon_threadsafe(function)
                 return True
         return False
 
@@ -204,7 +202,7 @@ class LoopThread:
             self._unregister()
         elif self.post(self._closing.set) and waits:
             self.finish(connection.closing.wait)
-            if not connection.closing.locks and self._wait(self._loop.running):
+            if not connection.locks and self._wait(self._loop.running):
                 self._loop.running.release()
 
     def _unregister(self) -> None:
@@ -277,10 +275,8 @@ class LoopThread:
 
     async def _serve(self) -> None:
         await self._closing.wait()
-        engine = self._connection.closing.start()
-        # This wait must not hold other tasks, because their results may refer to locks.
-        await asyncio.wait([engine])
-        # Fail the pending calls of other threads, each with the error that matches its outcome.
+        self._connection.closing.start()
+        # Wait for the engine, and for the calls of other threads, which each report their outcome.
         while calls := asyncio.all_tasks() - {asyncio.current_task()}:
             await asyncio.wait(calls)
         self._has_ended = True
