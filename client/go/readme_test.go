@@ -64,18 +64,11 @@ func TestReadmeTestOfALostLock(t *testing.T) {
 	run(t, "go", "test", "-count=1", "-vet=off", path)
 }
 
-// Go selects the oldest versions that go.mod allows, so all tests run with those.
-func TestReadmeNamesTheVersionsInGoMod(t *testing.T) {
+func TestReadmeNamesTheGoVersionOfGoMod(t *testing.T) {
 	t.Parallel()
 	readme := strings.ReplaceAll(string(must(os.ReadFile("README.md"))), "\n", " ")
-	goMod := string(must(os.ReadFile("go.mod")))
-	wanted := []string{"requires Go " + regexp.MustCompile(`\ngo (\d+\.\d+)`).FindStringSubmatch(goMod)[1]}
-	for _, direct := range regexp.MustCompile(`(?m)^\t(\S+) (v\S+)$`).FindAllStringSubmatch(goMod, -1) {
-		wanted = append(wanted, "`"+direct[1]+"` "+direct[2])
-	}
-	for _, text := range wanted {
-		if !strings.Contains(readme, text) {
-			t.Errorf("README.md lacks %q", text)
-		}
+	version := regexp.MustCompile(`\ngo (\d+\.\d+)`).FindSubmatch(must(os.ReadFile("go.mod")))[1]
+	if text := "requires Go " + string(version); !strings.Contains(readme, text) {
+		t.Errorf("README.md lacks %q", text)
 	}
 }

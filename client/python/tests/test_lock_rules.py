@@ -1,7 +1,6 @@
 """Each condition that decides whether a lock is held or a write is fenced, in simulated time."""
 
 import asyncio
-import gc
 from asyncio import ensure_future, sleep
 from typing import Any
 from unittest.mock import patch
@@ -496,52 +495,22 @@ async def test_engine_outlasts_the_close_until_the_lock_is_lost(
 
 @pytest.mark.parametrize("state", ["held", "broken", "expired"])
 @simulated
-async def test_close_revokes_the_lease_of_a_referenced_lock_only_if_its_key_is_gone(
+async def test_close_revokes_no_lease_of_a_lock_but_waits_for_a_release(
     aio: Client, member: Member, state: str
 ) -> None:
     lock = await take(aio, ttl=30)
     member.report(ended=state == "broken")
     pause_process(30 if state == "expired" else 0)
+    began = clock()
     await aio.close()
-    assert revoked(member) == (state == "broken")
+    assert round(clock() - began) == (TIMEOUT if state == "held" else 0)
+    assert revoked(member) == 0
     member.script["revoke"] = [asyncio.get_running_loop().create_task(sleep(1))]
     began = clock()
-    del lock
+    release = asyncio.create_task(lock.release(), eager_start=True)
     await aio.close()
-    assert revoked(member) == (state != "expired")
-    assert round(clock() - began) == (state == "held")
-
-
-@simulated
-async def test_lock_that_is_released_and_dropped_is_revoked_once(
-    aio: Client, member: Member
-) -> None:
-    lock = await take(aio)
-    await aio.close()
-    await lock.release()
-    del lock
-    await sleep(1)
-    assert revoked(member) == 1
-
-
-@simulated
-async def test_collections_stop_when_no_lock_is_left(
-    aio: Client, member: Member, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    collections: list[None] = []
-    monkeypatch.setattr(gc, "collect", lambda: collections.append(pause_process(0.5)))
-    lock = await take(aio)
-    closing = ensure_future(aio.close())
-    await sleep(0.5)
-    assert not collections  # A holder that stops promptly costs none.
-    await sleep(200)
-    assert 5 < len(collections) < 15 and closing.done()
-    collections.clear()
-    await aio.close()
-    await lock.release()
-    await sleep(1)
-    await aio.close()
-    assert len(collections) == 1
+    assert revoked(member) == round(clock() - began) == (state == "held")
+    await release
 
 
 @simulated

@@ -114,8 +114,7 @@ def test_lock_is_lost_by_the_clock(pawl_server: Server) -> None:
 
 
 def test_close_ends_all_waits(server: Server, client: pawl.Client, name: str) -> None:
-    with ThreadPoolExecutor() as pool, server.connect(timeout=30) as other:
-        other.lock(name, ttl=600)
+    with client.lock(name), ThreadPoolExecutor() as pool, server.connect(timeout=30) as other:
         leaders = other.observe(name)
         waits: list[Future[Any]] = [
             pool.submit(other.lock, name, ttl=600),
@@ -308,21 +307,6 @@ def test_lost_lock_begins_no_block_and_gives_its_reason(client: pawl.Client, nam
         lock.put(name, "")
     with pytest.raises(pawl.LockLost), lock:
         pytest.fail("the block has begun")
-
-
-def test_dropped_lock_is_released_if_its_block_began_or_it_is_lost(
-    client: pawl.Client, name: str, caplog: pytest.LogCaptureFixture
-) -> None:
-    client.lock(name + "/kept", ttl=600)
-    client.lock(name + "/entered", ttl=600).__enter__()
-    lock = client.lock(name + "/lost", ttl=600)
-    core = lock._core
-    client.delete(lock.key)
-    assert lock.wait_lost(60)
-    del lock
-    wait_until(lambda: core._revocation and not client.holder(name + "/entered"))
-    assert client.holder(name + "/kept")
-    assert ["entered" in record.getMessage() for record in caplog.records] == [True]
 
 
 def test_options_may_be_any_integers(client: pawl.Client, name: str) -> None:

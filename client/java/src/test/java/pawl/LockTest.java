@@ -46,18 +46,23 @@ class LockTest {
     lock.release();
     assertThrows(CancellationException.class, lock.lost()::get);
     assertThrows(FencedException.class, () -> lock.put("k", "2"));
-    assertTrue(client.tryLock("l").orElseThrow().token() > lock.token());
+    try (Lock next = client.tryLock("l").orElseThrow()) {
+      assertTrue(next.token() > lock.token());
+    }
   }
 
   @Test
   void hasSharedHoldersAndPermits(Client client) throws Exception {
     LockOptions two = LockOptions.defaults().withPermits(2);
-    assertEquals(client.lock("s", two).token(), client.lock("s", two).holderToken());
-    assertEquals(Optional.empty(), client.tryLock("s", two));
-    client.lock("r", LockOptions.defaults().withShared());
-    Lock reader = client.lock("r", LockOptions.defaults().withShared());
-    assertThrows(FencedException.class, () -> reader.put("k", "v"));
-    assertTrue(reader.isHeld());
+    try (Lock first = client.lock("s", two);
+        Lock second = client.lock("s", two);
+        Lock _ = client.lock("r", LockOptions.defaults().withShared());
+        Lock reader = client.lock("r", LockOptions.defaults().withShared())) {
+      assertEquals(first.token(), second.holderToken());
+      assertEquals(Optional.empty(), client.tryLock("s", two));
+      assertThrows(FencedException.class, () -> reader.put("k", "v"));
+      assertTrue(reader.isHeld());
+    }
   }
 
   @Test
@@ -171,7 +176,7 @@ class LockTest {
 
   @Test
   void interruptAndCloseLeaveTheQueue(Client client, TestServer server) throws Exception {
-    client.lock("l");
+    Lock holder = client.lock("l");
     Client other = server.builder().connect();
     var interrupted = inThread(() -> client.lock("l"));
     var closed = Stream.generate(() -> inThread(() -> other.lock("l"))).limit(20).toList();
@@ -181,6 +186,7 @@ class LockTest {
     assertInstanceOf(InterruptedException.class, errorOf(interrupted));
     closed.forEach(waiter -> assertInstanceOf(NotAppliedException.class, errorOf(waiter)));
     assertEquals(1, client.getPrefix("l/").size());
+    holder.release();
   }
 
   @Test
@@ -226,7 +232,7 @@ class LockTest {
   void threadsEndWithTheirClient(TestServer server) throws Exception {
     var before = Thread.getAllStackTraces().keySet();
     try (Client client = server.builder().connect()) {
-      client.lock("l", LockOptions.defaults().withTtl(Duration.ofHours(1)));
+      client.lock("l", LockOptions.defaults().withTtl(Duration.ofHours(1))).release();
       client.register("k", "v", Duration.ofHours(1));
     }
     for (Thread thread : Thread.getAllStackTraces().keySet()) {
@@ -345,5 +351,6 @@ class LockTest {
     for (String expected : List.of("first", "second", "-")) {
       assertEquals(expected, seen.take());
     }
+    nested.release();
   }
 }
