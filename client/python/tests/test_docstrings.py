@@ -13,6 +13,7 @@ import pawl.testing
 # A new function needs a section "Raises:", or its name here.
 CANNOT_FAIL = {
     "close",
+    "error",
     "is_held",
     "is_registered",
     "items",

@@ -189,6 +189,24 @@ def test_upgrade_is_an_error():
     assert isinstance(run([response])[0], OSError)
 
 
+@pytest.mark.parametrize("error", [SystemExit, KeyboardInterrupt, MemoryError])
+@pytest.mark.parametrize("callback", [name for name in vars(Link) if name.startswith("on_")])
+def test_parser_passes_on_the_exception_of_a_signal_handler(monkeypatch, callback, error):
+    def interrupt(*arguments):
+        raise error
+
+    async def main():
+        wire = Wire()
+        request = asyncio.create_task(exchange(wire, []))
+        await asyncio.sleep(0)
+        with pytest.raises(error):
+            await wire.feed([SIZED])
+        assert isinstance(await request, OSError)
+
+    monkeypatch.setattr(Link, callback, interrupt)
+    asyncio.run(main())
+
+
 def test_slow_consumer_stops_the_reading_of_a_stream():
     async def main():
         wire = Wire()
@@ -256,7 +274,7 @@ def test_address_that_hangs_or_refuses_does_not_hide_the_next_one(monkeypatch):
             server.bind((names[2], 0))
             server.listen()
             url = f"http://pawl.example:{server.getsockname()[1]}"
-            link = await asyncio.wait_for(Route([Member(url, print)], 0).connect(None), 60)
+            link = await asyncio.wait_for(Route([Member(url, print)], 0).connect(None, []), 60)
             assert link.transport.get_extra_info("peername") == server.getsockname()
             await link.aclose()
 

@@ -144,7 +144,7 @@ async def test_cancelled_feed_goes_on_only_if_it_has_no_gap(
 
 @simulated
 async def test_permanent_error_of_the_stream_ends_feeds_and_views(
-    aio: Client, member: Member
+    aio: Client, member: Member, caplog: pytest.LogCaptureFixture
 ) -> None:
     view = await open_view(aio)
     create(member)
@@ -154,6 +154,8 @@ async def test_permanent_error_of_the_stream_ends_feeds_and_views(
     assert isinstance(task.exception(), pawl.Denied)
     with pytest.raises(pawl.Denied):
         await view.wait(0)
+    assert view.snapshot == {} and not view.is_current and isinstance(view.error, pawl.Denied)
+    assert "the view of 'k' has stopped" in caplog.text
 
 
 @pytest.mark.parametrize("error", [rejection("NEW_ERROR"), rejection("AUTH_FAILED")], ids=str)
@@ -367,6 +369,8 @@ async def test_end_of_the_client_ends_a_view_and_a_backlog(
     else:
         await aio.close()
         assert await view.wait(99) is None
+    assert view.snapshot.revision >= 10 and not view.is_current
+    assert isinstance(view.error, pawl.ClusterIdMismatch) if is_mismatch else view.error is None
     with pytest.raises(pawl.NotApplied):
         await anext(changes)
 

@@ -15,7 +15,7 @@ from typing import Any
 from . import aio
 from ._base import in_thread
 from ._connection import Listener
-from ._errors import Fenced, LockLost, NotAcquired
+from ._errors import Fenced, LockLost, NotAcquired, PawlError
 from ._settings import Path
 from ._snapshot import Snapshot
 from ._thread import LoopThread
@@ -560,13 +560,17 @@ class View:
 
     @property
     def snapshot(self) -> Snapshot:
-        """The newest snapshot.
+        """The newest snapshot. It remains available after the view has ended.
 
         Raises:
-            NotApplied: The view has failed permanently (e.g. `Denied` or `ClusterIdMismatch`).
-                A forked process gets this too.
+            NotApplied: The view belongs to the parent of this forked process.
         """
         return self._core.snapshot
+
+    @property
+    def error(self) -> PawlError | None:
+        """Why the view has failed permanently. None while it is updated, and after a close."""
+        return self._core.error
 
     @property
     def is_current(self) -> bool:

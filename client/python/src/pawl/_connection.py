@@ -151,6 +151,7 @@ class Connection:
         self.locks: set[Lock] = set()  # Those that are requested, and neither released nor lost.
         self.process = Process()
         self._settings = settings
+        self._loop: asyncio.AbstractEventLoop | None = None  # That of the first call.
         self._served_at = self._warned_at = self._yielded_at = -math.inf
         self._is_shut_down = False
         self._cluster_id = ""  # Empty until the first response.
@@ -211,6 +212,12 @@ class Connection:
         and can abort the call.
         """
         self.process.claim()  # A forked child would share the session, leases and sockets.
+        self._loop = self._loop or asyncio.get_running_loop()
+        if self._loop is not asyncio.get_running_loop():
+            self.check()
+            raise errors.NotApplied(
+                "the client belongs to another event loop; create one in each asyncio.run()"
+            )
         write = _Write(headers, check or self.check)
         start = now()
         channel = last = None

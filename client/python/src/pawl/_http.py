@@ -9,7 +9,6 @@ import asyncio
 import math
 import socket
 import ssl
-from asyncio.staggered import staggered_race
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from enum import IntEnum
@@ -196,8 +195,11 @@ class Route:
         self.host_header = "localhost" if self._scheme == "unix" else host
         self._lookup: asyncio.Future[Any] | None = None
 
-    async def connect(self, tls: ssl.SSLContext | None) -> Link:
-        """Open a connection to the first address that accepts one, or raise `OSError`."""
+    async def connect(self, tls: ssl.SSLContext | None, errors: list[str]) -> Link:
+        """Open a connection to the first address that accepts one, or raise `OSError`.
+
+        `errors` receives the error of each address, so that the caller has them after a timeout.
+        """
         loop, new_link = asyncio.get_running_loop(), partial(Link, self.member.record_arrival)
         if self._scheme == "unix":
             return (await loop.create_unix_connection(new_link, self._address))[1]
@@ -207,21 +209,36 @@ class Route:
         if self._scheme == "https":
             options = {"ssl": tls, "server_hostname": host.partition("%")[0].rstrip(".")}
         links: list[Link] = []
+        addresses = await self._resolve(host)
 
         async def try_address(address: str) -> None:
-            _, link = await loop.create_connection(new_link, address, int(port), **options)
-            links.append(link)
+            try:
+                _, link = await loop.create_connection(new_link, address, int(port), **options)
+                links.append(link)
+            except OSError as error:
+                text = str(error.__cause__ or "") or str(error) or "the connection was closed"
+                errors.append(text if address == host else f"{address}: {text}")
 
-        attempts = [partial(try_address, address) for address in await self._resolve(host)]
+        attempts: set[asyncio.Task[None]] = set()
         try:
-            *_, errors = await staggered_race(attempts, _NEXT_ADDRESS_DELAY)
-            if not links:
-                raise errors[-1] or OSError()
+            while not links:
+                if addresses:
+                    attempts.add(asyncio.create_task(try_address(addresses.pop(0))))
+                elif not attempts:
+                    raise OSError("; ".join(errors))
+                delay = _NEXT_ADDRESS_DELAY if addresses else None
+                done, attempts = await asyncio.wait(
+                    attempts, timeout=delay, return_when=asyncio.FIRST_COMPLETED
+                )
+                for attempt in done:
+                    attempt.result()
             if options and not _is_verified(links[0].transport):
                 raise OSError("the connection is closed, or bypasses the client's TLS settings")
             return links.pop(0)
         finally:
-            for link in links:  # They have lost the race, or the call was cancelled.
+            for attempt in attempts:  # The rest have lost the race, or the call was cancelled.
+                attempt.cancel()
+            for link in links:
                 link.abort()
 
     async def _resolve(self, host: str) -> list[str]:
@@ -252,6 +269,7 @@ class Channel:
         self._is_closed = False
         self._task: asyncio.Task[Any] | None = None  # The task that `interrupt()` may cancel.
         self._is_connected = self._is_interrupted = False  # These describe the current attempt.
+        self._errors: list[str] = []  # Why the current attempt's addresses have failed.
         self._has_timed_out = False  # The last attempt got no response in time.
 
     async def post[R: Response](
@@ -361,6 +379,8 @@ class Channel:
         link = self._link
         if not link or not link.is_reusable or route is not self._route:
             link = await self._connect(route)
+            if not link.is_open:  # A load balancer without a backend closes each new connection.
+                raise OSError("the server closed the connection")
         self._is_connected = True
         await link.request(head, data or b"")
         return link
@@ -370,7 +390,7 @@ class Channel:
             self._link.abort()
         if not self._is_closed:
             began = now()
-            self._link, self._route = await route.connect(self._settings.tls), route
+            self._link, self._route = await route.connect(self._settings.tls, self._errors), route
             route.member.time_to_connect = route.member.time_to_connect or now() - began
         if self._is_closed or not self._link:  # It may have been closed during the connect.
             await self.aclose()
@@ -403,7 +423,7 @@ class Channel:
     @contextmanager
     def _failures(self, route: Route) -> Iterator[None]:
         """Turn a network error into a `Failure`, which is "not-applied" if it did not connect."""
-        self._is_connected = False
+        self._is_connected, self._errors = False, []
         try:
             yield
         except OSError as error:
@@ -411,8 +431,7 @@ class Channel:
             if self._is_connected:
                 text = f"the connection failed: {str(error) or 'timed out waiting for a response'}"
                 raise Failure(route, Code.UNAVAILABLE, text) from None
-            cause = str(error.__cause__) if error.__cause__ else ""
-            text = f"cannot connect: {cause or str(error) or 'timed out'}"
+            text = f"cannot connect: {str(error) or '; '.join([*self._errors, 'timed out'])}"
             raise Failure(route, Code.UNAVAILABLE, text, "not-applied") from None
         finally:
             if self._link and not self._link.is_reusable:

@@ -12,7 +12,9 @@ import httptools
 from ._base import now
 
 _OVERHEAD_MAX = 2**16  # The limit on consecutive bytes that are not body, such as headers.
-_BUFFER = 2**16  # The size of one read. Without a buffer, asyncio maps new memory for each.
+# The size of the one read in each iteration of the event loop. Without a buffer, asyncio maps new
+# memory for each. With less than its TLS layer reads at once, a close drops the end of a response.
+_BUFFER = 2**18
 _UNREAD_MAX = 2**20  # Reading pauses while a stream's consumer is this many bytes behind.
 _SMALL_BODY = 2**14  # A larger body is neither copied, nor certain to be read by the server.
 _IDLE_MAX = 15.0  # An idle connection is closed after this many seconds, before a NAT drops it.
@@ -32,6 +34,19 @@ def format_head(host: str, path: str, headers: Mapping[str, str], size: int | No
     ).encode()
 
 
+class _Closed(asyncio.Transport):
+    """The transport of a `Link` before and after its connection."""
+
+    def is_closing(self) -> bool:
+        return True
+
+    def abort(self) -> None:
+        pass
+
+
+_CLOSED: asyncio.Transport = _Closed()
+
+
 class Link(asyncio.BufferedProtocol):
     """A connection, and the response to its latest request. It belongs to one event loop.
 
@@ -41,6 +56,7 @@ class Link(asyncio.BufferedProtocol):
     def __init__(self, on_data: Callable[[], None]) -> None:
         self.status = 0  # It is 0 until the headers of the final response are complete.
         self.headers: dict[bytes, bytes] = {}  # The names are in lower case.
+        self.transport = _CLOSED
         self._on_data = on_data
         self._loop = asyncio.get_running_loop()
         self._parser = httptools.HttpResponseParser(self)
@@ -49,7 +65,7 @@ class Link(asyncio.BufferedProtocol):
         self._unread = self._overhead = self._body_size = 0
         self._is_complete = True  # No response is outstanding.
         self._keeps_alive, self._is_paused = True, False
-        self._error: OSError | None = None  # Why the connection has ended, if it has.
+        self._error = ""  # Why the connection has ended, if it has.
         self._idle_since = now()
         self._waiter: asyncio.Future[None] | None = None
         self._wants_all = False  # The waiter is not woken for each piece of the body.
@@ -57,11 +73,15 @@ class Link(asyncio.BufferedProtocol):
         self._lost: asyncio.Future[None] = self._loop.create_future()
 
     @property
+    def is_open(self) -> bool:
+        """Whether the transport may be used. uvloop raises RuntimeError for a closed one."""
+        return not self._error and not self.transport.is_closing()
+
+    @property
     def is_reusable(self) -> bool:
-        is_open = not self._error and not self.transport.is_closing()
         # The idle timer is late if the event loop has not been running.
         is_fresh = now() < self._idle_since + _IDLE_MAX
-        return self._is_complete and self._keeps_alive and is_open and is_fresh
+        return self._is_complete and self._keeps_alive and self.is_open and is_fresh
 
     async def request(self, head: bytes, body: bytes) -> None:
         """Send a request, and wait for the headers of its response. It must be reusable."""
@@ -89,7 +109,7 @@ class Link(asyncio.BufferedProtocol):
         return self._take()
 
     def abort(self, reason: str = "the connection was closed") -> None:
-        self._error = self._error or OSError(reason)
+        self._error = self._error or reason
         self.transport.abort()
 
     async def aclose(self) -> None:
@@ -103,13 +123,14 @@ class Link(asyncio.BufferedProtocol):
         return b"".join(pieces)
 
     def _resume(self) -> None:
-        if self._is_paused and not self._error:
+        if self._is_paused and self.is_open:
             self._is_paused = False
             self.transport.resume_reading()
 
     def _wait(self) -> asyncio.Future[None]:
         if self._error:
-            raise self._error
+            self._pieces = []
+            raise OSError(self._error)
         self._resume()
         self._waiter = self._loop.create_future()
         return self._waiter
@@ -147,11 +168,15 @@ class Link(asyncio.BufferedProtocol):
             self._parser.feed_data(self._buffer[:nbytes])
         except (httptools.HttpParserError, httptools.HttpParserUpgrade) as error:
             self.abort(f"the response is not valid HTTP: {error}")
+            # httptools wraps whatever a callback raises, even the SystemExit of a signal handler.
+            is_wrapped = isinstance(error, httptools.HttpParserCallbackError)
+            if is_wrapped and (cause := error.__context__) and not isinstance(cause, OSError):
+                raise cause from None
         if self._overhead > _OVERHEAD_MAX:
             self.abort("the headers of the response are too large")
         if self._is_complete or not self._wants_all:
             self._wake()
-            if self._unread > _UNREAD_MAX and not self._error:
+            if self._unread > _UNREAD_MAX and self.is_open:
                 self._is_paused = True
                 self.transport.pause_reading()
 
@@ -160,9 +185,13 @@ class Link(asyncio.BufferedProtocol):
         ends_with_connection = not is_chunked and b"content-length" not in self.headers
         if self.status and ends_with_connection and not error and not self._error:
             self._is_complete = True
-        self._error = self._error or OSError(str(error or "the server closed the connection"))
+        self._error = self._error or str(error or "") or "the server closed the connection"
         if self._idle_timer:
             self._idle_timer.cancel()
+        # The parser and the transport refer to this object, so the buffers would wait for a full
+        # garbage collection.
+        del self._parser
+        self.transport, self._buffer = _CLOSED, memoryview(b"")
         self._lost.set_result(None)
         self._wake()
 

@@ -14,6 +14,7 @@ from typing import Any
 
 from . import _keys, _settings
 from . import _types as types
+from ._base import log
 from ._connection import Connection, Listener, Loop
 from ._errors import ClusterIdMismatch, PawlError
 from ._keys import Writer
@@ -52,9 +53,9 @@ def connect(
 class Client(Writer):
     """A client, from `connect()`. All tasks of one event loop may share it.
 
-    Each call that sends a request raises `NotApplied` after `close()`, or in a process that was
-    forked after the client's first call. A key or value that is neither str nor bytes raises
-    `TypeError`.
+    Each call that sends a request raises `NotApplied` after `close()`, and in any other process or
+    event loop than that of the client's first call. A key or value that is neither str nor bytes
+    raises `TypeError`.
     """
 
     async def get(self, key: Data) -> KeyValue | None:
@@ -313,7 +314,7 @@ class View:
     """
 
     def __init__(self, connection: Connection, prefix: Data) -> None:
-        self._connection = connection
+        self._connection, self._prefix = connection, prefix
         self._mirror = _keys.Mirror(connection, types.prefix_range(prefix))
         self._snapshot: Snapshot | None = None
         self._loop: Loop | None = None
@@ -323,19 +324,21 @@ class View:
 
     @property
     def snapshot(self) -> Snapshot:
-        """The newest snapshot.
+        """The newest snapshot. It remains available after the view has ended.
 
         Raises:
-            NotApplied: The view has failed permanently (e.g. `Denied` or `ClusterIdMismatch`).
-                A forked process gets this too.
+            NotApplied: The view belongs to the parent of this forked process.
             RuntimeError: The view is not open yet.
         """
         self._connection.process.claim()
-        if self._error:
-            raise self._error.with_traceback(None)
         if self._snapshot is None:
             raise RuntimeError("the view is not open: use 'async with' or 'await'")
         return self._snapshot
+
+    @property
+    def error(self) -> PawlError | None:
+        """Why the view has failed permanently. None while it is updated, and after a close."""
+        return self._error
 
     @property
     def is_current(self) -> bool:
@@ -370,6 +373,8 @@ class View:
             async with asyncio.timeout(timeout):
                 while self.snapshot.revision <= after and not self._is_closed:
                     await self._changed.wait()
+        if self._error:
+            raise self._error.with_traceback(None)
         return self.snapshot if self.snapshot.revision > after else None
 
     async def close(self) -> None:
@@ -407,7 +412,11 @@ class View:
                 self._changed.set()  # Wake the current waiters, but not later ones.
                 self._changed.clear()
         except PawlError as error:
-            self._error = error
+            if not self._connection.end:
+                self._error = error
+                log.error(
+                    "the view of %r has stopped after a permanent error: %s", self._prefix, error
+                )
             self._end()
         finally:
             self._mirror.read_again()  # This matters only after the loop has crashed.
