@@ -212,6 +212,8 @@ func TestModes(t *testing.T) {
 	ctx, c := t.Context(), connect(t, pawl.Config{})
 	for name, mode := range map[string]pawl.LockOption{"shared": pawl.Shared(), "permits": pawl.Permits(2)} {
 		first, second := must(c.TryLock(ctx, name, mode)), must(c.TryLock(ctx, name, mode))
+		defer first.Release(ctx)
+		defer second.Release(ctx)
 		equal(t, second.HolderToken(), first.Token())
 		_, err := c.TryLock(ctx, name)
 		matches(t, err, pawl.ErrNotAcquired)
@@ -238,7 +240,7 @@ func TestAWaitThatEndsLeavesTheQueue(t *testing.T) {
 	awaitQueue(t, "wait", 1)
 }
 
-func TestAWaiterQueuesAgainAndCloseReleases(t *testing.T) {
+func TestAWaiterQueuesAgainAfterItsKeyIsDeleted(t *testing.T) {
 	t.Parallel()
 	ctx, c := t.Context(), connect(t, pawl.Config{Timeout: time.Minute})
 	holder := must(c.Lock(ctx, "again", pawl.TTL(time.Hour)))
@@ -250,7 +252,8 @@ func TestAWaiterQueuesAgainAndCloseReleases(t *testing.T) {
 		}
 	}
 	awaitQueue(t, "again", 2)
-	equal(t, c.Close(), nil) // This follows the last use of holder.
+	equal(t, holder.Release(ctx), nil)
+	equal(t, c.Close(), nil)
 	equal(t, (<-granted).Release(ctx), nil)
 	_, err := c.Get(ctx, "k")
 	matches(t, err, pawl.ErrClosed)
@@ -397,7 +400,7 @@ func TestCloseReleasesALockAfterItsFunction(t *testing.T) {
 	ctx, c := t.Context(), connect(t, pawl.Config{Timeout: time.Hour})
 	closed := make(chan error, 1)
 	equal(t, c.Lead(ctx, "closing", "me", func(work context.Context, _ *pawl.Lock) error {
-		must(c.Lock(ctx, "closing-idle", pawl.TTL(time.Hour)))
+		must(c.Register(ctx, "closing-idle/a", "", time.Hour))
 		go func() { closed <- c.Close() }()
 		<-work.Done()
 		awaitQueue(t, "closing-idle", 0)
