@@ -405,10 +405,8 @@ class Client(Writer):
     def close(self) -> None:
         """Ask the lock holders to stop, end all views and registrations, and reject new calls.
 
-        `is_held` becomes false, but a lock is renewed until the program releases it. This call
-        waits up to the timeout for that, unless it is made inside a lock's block. A lock that is
-        still held is then logged as an error. The thread and the connections end after the last
-        lock. When Python exits, the client is closed, and a lock that is still held expires.
+        It releases no lock, but waits up to the timeout for the holders, unless it is called inside
+        a lock's block. It logs the locks that are left. An exit of Python also closes the client.
         """
         self._thread.close(waits=not self._core._connection.is_in_block(threading.current_thread()))
 

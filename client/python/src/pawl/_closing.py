@@ -4,13 +4,14 @@ import asyncio
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from ._base import log
+from ._base import log, next_change
 
 if TYPE_CHECKING:
     from ._connection import Connection
     from ._lock import Lock
 
 _POLL = 0.01  # The seconds between two checks of the blocks that delay the end of an event loop.
+_OVERDUE = "locks are still held %g s after close(), and are renewed until they are released: %s"
 
 
 class Closing:
@@ -19,7 +20,7 @@ class Closing:
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
         self._task: asyncio.Task[None] | None = None
-        self._drained = asyncio.Event()  # The client is closed, and has no lock left.
+        self._drained = asyncio.Event()  # The last lock has been removed.
         self._waited = asyncio.Event()  # The engine has ended, or a lock is overdue.
 
     def start(self) -> asyncio.Task[None]:
@@ -43,35 +44,22 @@ class Closing:
     def remove(self, lock: Lock) -> None:
         """Record that a lock is released or lost."""
         self._connection.locks.discard(lock)
-        if self._task and not self._connection.locks:
+        if not self._connection.locks:
             self._drained.set()
 
     async def _run(self) -> None:
-        locks = self._connection.locks
+        locks, timeout = self._connection.locks, self._connection.timeout
         try:
             with suppress(asyncio.CancelledError):
                 if locks:
-                    await self._outlast_locks()
+                    await next_change(self._drained, timeout)
+                if locks:
+                    log.error(_OVERDUE, timeout, ", ".join(sorted(repr(x.name) for x in locks)))
+                    self._waited.set()
+                    await self._drained.wait()
             # `asyncio.run()` ends by cancelling all tasks, and waits for those in a block.
-            while any(map(Closing._is_in_block, locks)):
+            while asyncio.all_tasks() & {lock._inside for lock in locks}:
                 await asyncio.sleep(_POLL)
         finally:
             locks.clear()
             await self._connection.shut_down()
-
-    async def _outlast_locks(self) -> None:
-        with suppress(TimeoutError):
-            await asyncio.wait_for(self._drained.wait(), self._connection.timeout)
-        if self._connection.locks:
-            log.error(
-                "locks are still held %g s after close(), and are renewed until the program "
-                "releases them or exits: %s",
-                self._connection.timeout,
-                ", ".join(sorted(repr(lock.name) for lock in self._connection.locks)),
-            )
-            self._waited.set()
-            await self._drained.wait()
-
-    @staticmethod
-    def _is_in_block(lock: Lock) -> bool:
-        return isinstance(lock._inside, asyncio.Task) and not lock._inside.done()

@@ -196,10 +196,7 @@ class Route:
         self._lookup: asyncio.Future[Any] | None = None
 
     async def connect(self, tls: ssl.SSLContext | None, errors: list[str]) -> Link:
-        """Open a connection to the first address that accepts one, or raise `OSError`.
-
-        `errors` receives the error of each address, so that the caller has them after a timeout.
-        """
+        """Connect to the first address that accepts, or raise `OSError`. Append to `errors`."""
         loop, new_link = asyncio.get_running_loop(), partial(Link, self.member.record_arrival)
         if self._scheme == "unix":
             return (await loop.create_unix_connection(new_link, self._address))[1]
@@ -216,7 +213,7 @@ class Route:
                 _, link = await loop.create_connection(new_link, address, int(port), **options)
                 links.append(link)
             except OSError as error:
-                text = str(error.__cause__ or "") or str(error) or "the connection was closed"
+                text = str(error) or "the connection was closed"
                 errors.append(text if address == host else f"{address}: {text}")
 
         attempts: set[asyncio.Task[None]] = set()
@@ -232,7 +229,7 @@ class Route:
                 )
                 for attempt in done:
                     attempt.result()
-            if options and not _is_verified(links[0].transport):
+            if options and not (links[0].is_open and _is_verified(links[0].transport)):
                 raise OSError("the connection is closed, or bypasses the client's TLS settings")
             return links.pop(0)
         finally:
@@ -269,7 +266,7 @@ class Channel:
         self._is_closed = False
         self._task: asyncio.Task[Any] | None = None  # The task that `interrupt()` may cancel.
         self._is_connected = self._is_interrupted = False  # These describe the current attempt.
-        self._errors: list[str] = []  # Why the current attempt's addresses have failed.
+        self._errors: list[str] = []  # Why addresses have failed. A timeout must not hide that.
         self._has_timed_out = False  # The last attempt got no response in time.
 
     async def post[R: Response](

@@ -234,9 +234,8 @@ class Mirror(Watch):
     def read_again(self) -> None:
         """Make the next `advance()` reread the keys, since changes may have been dropped."""
         self._take_unread()
-        self.close(
-            WatchMessage(Header(), canceled=True)
-        )  # As after a compaction, `next()` then calls `_skip_gap()`.
+        # As after a compaction, `next()` then calls `_skip_gap()`.
+        self.close(WatchMessage(Header(), canceled=True))
 
     def _apply(self, event: WatchEvent) -> None:
         self.pairs = self.pairs.replace(event.kv.key, event.kv if event.type == "PUT" else None)

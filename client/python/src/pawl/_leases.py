@@ -114,12 +114,9 @@ class Leases:
     def forget(self, lease: Lease) -> None:
         self._leases.pop(lease.id, None)
 
-    def is_kept(self, lease: Lease) -> bool:
-        return lease.id in self._leases
-
     def is_valid(self, lease: Lease) -> bool:
         """Return whether a lock's lease is still renewed, and there is no sign of a loss."""
-        is_renewed = self._connection.is_running and self.is_kept(lease) and not lease.end
+        is_renewed = self._connection.is_running and lease.id in self._leases and not lease.end
         return is_renewed and lease.time_left() > 0 and self.confirmation_left(lease) > 0
 
     def track_key(self, lease: Lease, response: Acquisition) -> None:

@@ -34,19 +34,6 @@ def format_head(host: str, path: str, headers: Mapping[str, str], size: int | No
     ).encode()
 
 
-class _Closed(asyncio.Transport):
-    """The transport of a `Link` before and after its connection."""
-
-    def is_closing(self) -> bool:
-        return True
-
-    def abort(self) -> None:
-        pass
-
-
-_CLOSED: asyncio.Transport = _Closed()
-
-
 class Link(asyncio.BufferedProtocol):
     """A connection, and the response to its latest request. It belongs to one event loop.
 
@@ -56,7 +43,6 @@ class Link(asyncio.BufferedProtocol):
     def __init__(self, on_data: Callable[[], None]) -> None:
         self.status = 0  # It is 0 until the headers of the final response are complete.
         self.headers: dict[bytes, bytes] = {}  # The names are in lower case.
-        self.transport = _CLOSED
         self._on_data = on_data
         self._loop = asyncio.get_running_loop()
         self._parser = httptools.HttpResponseParser(self)
@@ -74,7 +60,7 @@ class Link(asyncio.BufferedProtocol):
 
     @property
     def is_open(self) -> bool:
-        """Whether the transport may be used. uvloop raises RuntimeError for a closed one."""
+        """Whether `transport` exists and may be used. uvloop rejects a write to a closed one."""
         return not self._error and not self.transport.is_closing()
 
     @property
@@ -109,8 +95,9 @@ class Link(asyncio.BufferedProtocol):
         return self._take()
 
     def abort(self, reason: str = "the connection was closed") -> None:
-        self._error = self._error or reason
-        self.transport.abort()
+        if not self._error:
+            self._error = reason
+            self.transport.abort()
 
     async def aclose(self) -> None:
         """Abort the connection, and wait until its socket is closed."""
@@ -188,10 +175,8 @@ class Link(asyncio.BufferedProtocol):
         self._error = self._error or str(error or "") or "the server closed the connection"
         if self._idle_timer:
             self._idle_timer.cancel()
-        # The parser and the transport refer to this object, so the buffers would wait for a full
-        # garbage collection.
-        del self._parser
-        self.transport, self._buffer = _CLOSED, memoryview(b"")
+        # Cycles through this object would keep the buffers until a full garbage collection.
+        del self._parser, self.transport, self._buffer
         self._lost.set_result(None)
         self._wake()
 

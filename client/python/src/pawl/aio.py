@@ -313,6 +313,9 @@ class View:
             the errors of `wait()`.
     """
 
+    error: PawlError | None
+    """Why the view has failed permanently. None while it is updated, and after a close."""
+
     def __init__(self, connection: Connection, prefix: Data) -> None:
         self._connection, self._prefix = connection, prefix
         self._mirror = _keys.Mirror(connection, types.prefix_range(prefix))
@@ -320,7 +323,7 @@ class View:
         self._loop: Loop | None = None
         self._changed = asyncio.Event()
         self._is_closed = False
-        self._error: PawlError | None = None
+        self.error = None
 
     @property
     def snapshot(self) -> Snapshot:
@@ -334,11 +337,6 @@ class View:
         if self._snapshot is None:
             raise RuntimeError("the view is not open: use 'async with' or 'await'")
         return self._snapshot
-
-    @property
-    def error(self) -> PawlError | None:
-        """Why the view has failed permanently. None while it is updated, and after a close."""
-        return self._error
 
     @property
     def is_current(self) -> bool:
@@ -373,8 +371,8 @@ class View:
             async with asyncio.timeout(timeout):
                 while self.snapshot.revision <= after and not self._is_closed:
                     await self._changed.wait()
-        if self._error:
-            raise self._error.with_traceback(None)
+        if self.error:
+            raise self.error.with_traceback(None)
         return self.snapshot if self.snapshot.revision > after else None
 
     async def close(self) -> None:
@@ -413,17 +411,15 @@ class View:
                 self._changed.clear()
         except PawlError as error:
             if not self._connection.end:
-                self._error = error
-                log.error(
-                    "the view of %r has stopped after a permanent error: %s", self._prefix, error
-                )
+                self.error = error
+                log.error("the view of %r has stopped: %s", self._prefix, error)
             self._end()
         finally:
             self._mirror.read_again()  # This matters only after the loop has crashed.
 
     def _end(self) -> None:
         if not self._is_closed and isinstance(self._connection.end, ClusterIdMismatch):
-            self._error = self._connection.end
+            self.error = self._connection.end
         self._is_closed = True
         self._mirror.close()
         self._connection.on_end.discard(self._end)
