@@ -13,6 +13,7 @@ from driver import NAMES
 
 LOCKS, WAITERS, VIEWS = 5000, 1000, 100
 DESCRIPTORS_MAX, THREADS_MAX = 16, 4
+LIBUV_DESCRIPTORS = 6  # An idle uvloop has this many more than asyncio's own event loop.
 BULK_TTL_S = 20
 
 # The limit of threads does not apply to root. This user can still read the checkout.
@@ -28,11 +29,11 @@ def count_descriptors(driver):
     return count
 
 
-def test_many_locks_cost_little_and_survive_the_leader(start, cluster):
+def test_many_locks_cost_little_and_survive_the_leader(start, name, cluster):
     def bulk_stats():
         held, views, threads = map(int, client("bulk-stats").split())
         assert threads <= THREADS_MAX
-        assert count_descriptors(client) <= DESCRIPTORS_MAX
+        assert count_descriptors(client) - LIBUV_DESCRIPTORS * (name == "uvloop") <= DESCRIPTORS_MAX
         return held, views
 
     client = start(endpoints=cluster.endpoints)
