@@ -89,7 +89,13 @@ final class Locks {
 
   private synchronized void drainInBackground(Deadline end) {
     if (!isInBackground) {
-      transport.repeat("pawl-close", () -> awaitLocks(end.hasPassed() ? Deadline.never() : end));
+      transport.repeat(
+          "pawl-close",
+          () -> {
+            if (!awaitLocks(end)) {
+              awaitLocks(Deadline.never());
+            }
+          });
       isInBackground = true;
     }
   }
