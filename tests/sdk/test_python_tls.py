@@ -63,7 +63,8 @@ PATCHES = {
     "eventlet": "import eventlet; eventlet.monkey_patch()",
     "grequests": "import grequests",
     "truststore": "import truststore; truststore.inject_into_ssl()",
-    "uvloop": "import asyncio, uvloop; asyncio.run = uvloop.run",
+    "uvloop": "import asyncio, uvloop; "
+    "asyncio.run = lambda work: uvloop.new_event_loop().run_until_complete(work)",
     "unverified_defaults": "import ssl; ssl.create_default_context = "
     "ssl._create_default_https_context = ssl._create_unverified_context",
     "unverified_constructor": "import ssl; ssl.SSLContext.__init__ = lambda c, *_: "
