@@ -19,9 +19,9 @@ pytestmark = pytest.mark.cluster(size=1)
 
 def check_lock_and_view(client, cluster):
     """Calls work, and so do the streams that bring changes and losses."""
+    assert client("lock job ttl=3600").isdigit()  # Its stream opens before that of the view.
     assert client("view config/") == "ok"
     client.wait_for_view("")
-    assert client("lock job ttl=3600").isdigit()
     for value in ("one", "two"):
         assert client(f"fenced-put config/k {value}") == "ok"
         client.wait_for_view(f"config/k={value}")
