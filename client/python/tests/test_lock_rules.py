@@ -514,6 +514,19 @@ async def test_close_revokes_no_lease_of_a_lock_but_waits_for_a_release(
 
 
 @simulated
+async def test_close_waits_for_the_last_of_several_locks(aio: Client, member: Member) -> None:
+    first, second = await take(aio, ttl=30), await take(aio, ttl=30)
+    closing = ensure_future(aio.close())
+    await settle()
+    await first.release()
+    await sleep(1)
+    assert not closing.done()
+    await second.release()
+    await settle()
+    assert closing.done() and revoked(member) == 2
+
+
+@simulated
 async def test_mismatch_ends_a_lock_and_its_renewals(aio: Client, member: Member) -> None:
     lock, states = await take(aio, ttl=3), list[bool]()
     aio.on_connection(states.append)
