@@ -122,7 +122,7 @@ static void print_help(FILE *out)
         "   1  failure; see the error message\n"
         "   2  invalid command line\n"
         "   3  not found: no such lease, lock, holder or member\n"
-        "   4  compare, --exit-code: there are differences; doctor: warnings\n"
+        "   4  compare, revert, --exit-code: differences; doctor: warnings\n"
         "   5  no server could serve the request in time; nothing was changed\n"
         "   6  no response to a write: it may have been applied\n"
         "   7  rejected: stale or invalid fencing token\n"

@@ -18,7 +18,7 @@ enum ctl_exit {
     CTL_FAILED = 1,
     CTL_USAGE = 2,
     CTL_NOT_FOUND = 3,
-    CTL_DIFFERENT = 4,      /* from compare, and with --exit-code */
+    CTL_DIFFERENT = 4,      /* from compare, revert and --exit-code */
     CTL_WARNINGS_FOUND = 4, /* from the subcommand doctor */
     CTL_UNAVAILABLE = 5,
     CTL_MAYBE_APPLIED = 6,

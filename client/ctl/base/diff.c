@@ -126,24 +126,30 @@ static int merge(const struct text *a, const struct text *b, struct row *rows)
     return n;
 }
 
+static void print_line(FILE *out, const char *indent, char sign,
+                       struct slice line)
+{
+    fprintf(out, "%s%c", indent, sign);
+    for (size_t i = 0; i < line.size; i++) {
+        /* On a terminal, a carriage return could hide a part of a line. */
+        if (line.data[i] == '\r') {
+            fputs("^M", out);
+        } else {
+            fputc(line.data[i], out);
+        }
+    }
+    if (line.data[line.size - 1] != '\n') {
+        fprintf(out, "\n%s\\ No newline at end of file\n", indent);
+    }
+}
+
 static void print_hunk(FILE *out, const char *indent, const struct row *r,
                        const struct row *end)
 {
     fprintf(out, "%s@@ -%d,%d +%d,%d @@\n", indent, r->x + (end->x > r->x),
             end->x - r->x, r->y + (end->y > r->y), end->y - r->y);
     for (; r < end; r++) {
-        fprintf(out, "%s%c", indent, r->sign);
-        for (size_t i = 0; i < r->bytes.size; i++) {
-            /* On a terminal, a carriage return could hide a part of a line. */
-            if (r->bytes.data[i] == '\r') {
-                fputs("^M", out);
-            } else {
-                fputc(r->bytes.data[i], out);
-            }
-        }
-        if (r->bytes.data[r->bytes.size - 1] != '\n') {
-            fprintf(out, "\n%s\\ No newline at end of file\n", indent);
-        }
+        print_line(out, indent, r->sign, r->bytes);
     }
 }
 
@@ -189,6 +195,16 @@ void ctl_print_lines(FILE *out, const char *indent, struct pawl_bytes before,
     free(b.lines);
 }
 
+void ctl_print_text(FILE *out, const char *indent, struct pawl_bytes value)
+{
+    struct text text = split(value);
+
+    for (int i = 0; i < text.n; i++) {
+        print_line(out, indent, ' ', text.lines[i].bytes);
+    }
+    free(text.lines);
+}
+
 void ctl_print_short(FILE *out, struct pawl_bytes value)
 {
     if (value.size > BINARY_BYTES_MAX && !ctl_is_text(value)) {
@@ -230,15 +246,23 @@ static void describe_difference(struct ctl_printer *p, const void *result)
         {"kv", nullptr, CTL_RECORD(after, ctl_kv)},
         {},
     };
+    bool has_both = before != nullptr && after != nullptr;
 
     if (!ctl_is_human_readable(p->options)) {
         ctl_record(p, fields, nullptr);
-    } else if (before != nullptr && after != nullptr && old.size == new.size &&
-               memcmp(old.data, new.data, old.size) == 0) {
+        return;
+    }
+    if (has_both && (before->lease == 0) != (after->lease == 0)) {
         fputs("~ ", p->out);
         ctl_print_escaped(p->out, before->key);
-        fputs(" has a lease, and is to be permanent\n", p->out);
-    } else if (ctl_has_lines(old, new)) {
+        fputs(after->lease == 0 ? " becomes permanent\n" : " gets a lease\n",
+              p->out);
+    }
+    if (has_both && slice_equal((struct slice){old.data, old.size},
+                                (struct slice){new.data, new.size})) {
+        return;
+    }
+    if (ctl_has_lines(old, new)) {
         print_name(p->out, "--- ", before);
         print_name(p->out, "+++ ", after);
         ctl_print_lines(p->out, "", old, new);

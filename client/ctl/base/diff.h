@@ -14,6 +14,8 @@ bool ctl_has_lines(struct pawl_bytes before, struct pawl_bytes after);
  * Each printed line begins with indent. */
 void ctl_print_lines(FILE *out, const char *indent, struct pawl_bytes before,
                      struct pawl_bytes after);
+/* Prints all lines of a text, as ctl_print_lines() prints unchanged ones. */
+void ctl_print_text(FILE *out, const char *indent, struct pawl_bytes value);
 /* Prints a value, escaped, on one line. For a long binary value, it prints only
  * the size. */
 void ctl_print_short(FILE *out, struct pawl_bytes value);

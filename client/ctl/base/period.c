@@ -21,18 +21,23 @@
 
 /* The format of the key's value, such as 2031-05-06T02:00:00+0300. */
 #define START_FORMAT "%Y-%m-%dT%H:%M:%S%z"
+#define START_BYTES 24
 #define KEY_SUFFIX "/succeeded"
 
 bool ctl_period_is_record(const struct pawl_kv *kv)
 {
     const size_t n = strlen(KEY_SUFFIX);
-    const char *key = kv->key.data, *value = kv->value.data;
+    char value[START_BYTES + sizeof("\r\n")] = "";
 
-    return kv->key.size > n &&
-           memcmp(key + kv->key.size - n, KEY_SUFFIX, n) == 0 &&
-           kv->value.size == strlen("2031-05-06T02:00:00+0300") &&
-           strptime(value, START_FORMAT, &(struct tm){}) ==
-               value + kv->value.size;
+    if (kv == nullptr || kv->key.size <= n || kv->value.size == 0 ||
+        kv->value.size >= sizeof(value) ||
+        memcmp((const char *)kv->key.data + kv->key.size - n, KEY_SUFFIX, n) !=
+            0) {
+        return false;
+    }
+    memcpy(value, kv->value.data, kv->value.size);
+    return strcspn(value, "\r\n") == START_BYTES &&
+           strptime(value, START_FORMAT, &(struct tm){}) == value + START_BYTES;
 }
 
 /* ctl owns the returned text. */

@@ -11,8 +11,8 @@
  * starts of a monthly job. */
 #define CTL_PERIOD_MAX_S (INT64_C(28) * 24 * 3600)
 
-/* Returns true if kv, which is from a server, has the name and the exact format
- * of the record of a successful run. */
+/* Returns true if kv has the name and the exact format of the record of a
+ * successful run, perhaps with the newline of a file. kv may be NULL. */
 bool ctl_period_is_record(const struct pawl_kv *kv);
 
 /* Returns true if periods of this length depend on the local time zone. */

@@ -30,6 +30,7 @@ struct pages {
     struct buffer from;           /* the first key of the next page */
     struct pawl_get_result *page; /* NULL before the first page */
     size_t at;                    /* the index of the next pair in page */
+    bool has_permanent_key;       /* among the pairs that peek() has returned */
 };
 
 static void pages_init(struct pages *s, const struct range *range,
@@ -90,6 +91,7 @@ static enum pawl_status peek(struct pawl *p, struct pages *s,
     }
     *kv = st == PAWL_OK && s->at < s->page->n_kvs ? &s->page->kvs[s->at]
                                                   : nullptr;
+    s->has_permanent_key |= *kv != nullptr && (*kv)->lease == 0;
     return st;
 }
 
@@ -101,9 +103,15 @@ static bool has_lease(const struct pawl_kv *kv)
     return kv != nullptr && kv->lease != 0;
 }
 
-/* With sees_expiry, a key also differs if it has a lease only in from. */
+static bool has_same_value(const struct pawl_kv *a, const struct pawl_kv *b)
+{
+    return slice_equal(slice_from(a->value), slice_from(b->value));
+}
+
+/* A key differs in its value, or in whether it has a lease. Another lease is a
+ * difference only with compares_ids, because services register again. */
 static enum pawl_status compare(struct pawl *p, struct pages *from,
-                                struct pages *to, bool sees_expiry,
+                                struct pages *to, bool compares_ids,
                                 ctl_on_difference *report, void *context)
 {
     const struct pawl_kv *a, *b;
@@ -119,9 +127,9 @@ static enum pawl_status compare(struct pawl *p, struct pages *from,
 
         from->at += order <= 0;
         to->at += order >= 0;
-        if (order == 0 &&
-            slice_equal(slice_from(a->value), slice_from(b->value)) &&
-            !(sees_expiry && has_lease(a) && !has_lease(b))) {
+        if (order == 0 && has_same_value(a, b) &&
+            (compares_ids ? a->lease == b->lease
+                          : has_lease(a) == has_lease(b))) {
             continue;
         }
         if (!report(context, order <= 0 ? a : nullptr,
@@ -157,8 +165,7 @@ enum pawl_status ctl_diff(struct pawl *p, struct pawl_bytes prefix,
 struct step {
     struct pawl_bytes key, value; /* in the arena of the plan */
     int64_t mod_revision;         /* as it was read; 0: the key was missing */
-    int64_t lease;                /* for the put of a missing key */
-    bool keeps_lease;             /* for the put of an existing key */
+    bool keeps_lease;             /* else the put makes the key permanent */
     bool is_delete;
 };
 
@@ -166,7 +173,9 @@ struct plan {
     struct ctl_sync_options options;
     struct range range; /* the keys that are read */
     bool is_revert;
-    bool is_one_key; /* the user has named the key */
+    int64_t target;      /* the revision of a revert */
+    bool is_one_key;     /* the user has named the key */
+    const char *refusal; /* why that key cannot be reverted, or NULL */
     struct arena arena;
     struct step *steps;
     size_t n_steps, capacity;
@@ -198,6 +207,82 @@ static struct pawl_bytes keep(struct plan *plan, struct pawl_bytes b)
     return pawl_bytes_of(arena_copy(&plan->arena, b.data, b.size), b.size);
 }
 
+static void name_skipped_key(const struct plan *plan, const struct pawl_kv *kv,
+                             const char *why)
+{
+    FILE *out = plan->options.notices;
+
+    if (out != nullptr) {
+        fputs("Skipped '", out);
+        ctl_print_escaped(out, kv->key);
+        fprintf(out, "': %s\n", why);
+    }
+}
+
+/* Returns true if an import or the revert of a prefix leaves this key alone
+ * because of a lease. Only an import may make a key permanent. */
+static bool skip_leased(struct plan *plan, const struct pawl_kv *now,
+                        const struct pawl_kv *wanted)
+{
+    bool is_imported = !plan->is_revert && wanted != nullptr;
+    bool is_lock = is_in_lock_queue(now) || is_in_lock_queue(wanted);
+
+    if (!is_lock && !has_lease(wanted) && (is_imported || !has_lease(now))) {
+        return false;
+    }
+    plan->result.leased += is_imported || !is_lock;
+    if (is_imported || (wanted != nullptr && !has_lease(wanted) &&
+                        !has_same_value(now, wanted))) {
+        plan->result.unresolved++;
+        name_skipped_key(plan, wanted,
+                         is_lock       ? "it belongs to a lock or an election"
+                         : is_imported ? "it has a lease in the input"
+                                       : "it has a lease now; to restore its "
+                                         "permanent value, revert it without "
+                                         "--prefix");
+    }
+    return true;
+}
+
+/* As skip_leased(), for a record of --once-per. Writing one would make a job
+ * run twice in a period, or not at all. */
+static bool skip_record(struct plan *plan, const struct pawl_kv *now,
+                        const struct pawl_kv *wanted)
+{
+    if (!ctl_period_is_record(now) && !ctl_period_is_record(wanted)) {
+        return false;
+    }
+    plan->result.records += wanted != nullptr;
+    plan->result.unresolved += wanted != nullptr && !plan->is_revert;
+    /* A regular `import --delete` says nothing about the records of jobs. */
+    if (wanted != nullptr || plan->is_revert || plan->options.dry_run) {
+        name_skipped_key(plan, wanted != nullptr ? wanted : now,
+                         "it looks like a record of --once-per; change it "
+                         "with put or del");
+    }
+    return true;
+}
+
+/* Returns why a single key cannot be reverted, or NULL. A lease is never
+ * attached again, because the server may be about to revoke it. */
+static const char *find_refusal(struct plan *plan, const struct pawl_kv *now,
+                                const struct pawl_kv *wanted)
+{
+    if (is_in_lock_queue(now) || is_in_lock_queue(wanted)) {
+        return "the key belongs to a lock or an election; use 'pawlctl "
+               "lock-break' to release it";
+    }
+    if (has_lease(wanted) && (now == nullptr || now->lease != wanted->lease)) {
+        return arena_printf(
+            &plan->arena,
+            "the key had a lease that it no longer has; read the old value "
+            "with 'pawlctl get KEY --rev %" PRId64 "', and write it with "
+            "'put --ttl', or with 'put --ignore-lease' to keep a new lease",
+            plan->target);
+    }
+    return nullptr;
+}
+
 static bool add_step(void *context, const struct pawl_kv *now,
                      const struct pawl_kv *wanted)
 {
@@ -205,32 +290,17 @@ static bool add_step(void *context, const struct pawl_kv *now,
     const struct ctl_sync_options *o = &plan->options;
     struct step step = {.is_delete = wanted == nullptr};
 
-    /*
-     * Skip the key of a lock. Changing it would take the lock from its holder,
-     * or give it to a client that is gone.
-     */
-    if (is_in_lock_queue(now) || is_in_lock_queue(wanted) ||
-        (wanted == nullptr && !o->delete_others)) {
-        return true;
-    }
-    /*
-     * Skip a key with a lease, unless it is to be permanent. Changing it could
-     * delete the registration of a running service.
-     */
-    if (!plan->is_one_key && has_lease(wanted != nullptr ? wanted : now)) {
-        plan->result.leased++;
-        return true;
-    }
-    /* With an older record, or none, a job would run again in this period. */
-    if (!plan->is_one_key && now != nullptr && ctl_period_is_record(now)) {
-        plan->result.records += wanted != nullptr;
+    if (plan->is_one_key) {
+        plan->refusal = find_refusal(plan, now, wanted);
+    } else if ((wanted == nullptr && !o->delete_others) ||
+               skip_leased(plan, now, wanted) ||
+               skip_record(plan, now, wanted)) {
         return true;
     }
     if (wanted != nullptr) {
         step.key = keep(plan, wanted->key);
         step.value = keep(plan, wanted->value);
-        step.lease = now == nullptr ? wanted->lease : 0;
-        step.keeps_lease = now != nullptr && has_lease(wanted);
+        step.keeps_lease = has_lease(wanted);
         plan->result.put++;
     } else {
         step.key = keep(plan, now->key);
@@ -252,7 +322,7 @@ static enum pawl_status make_plan(struct pawl *p, struct plan *plan,
     enum pawl_status st;
 
     pages_init(&now, &plan->range, 0);
-    st = compare(p, &now, wanted, true, add_step, plan);
+    st = compare(p, &now, wanted, plan->is_one_key, add_step, plan);
     if (st == PAWL_OK) {
         plan->result.header = now.page->header;
         plan->result.read_revision = now.options.revision;
@@ -282,12 +352,6 @@ static void move_largest_to_front(struct plan *plan)
     }
 }
 
-static struct pawl_put_options put_options(const struct step *s)
-{
-    return (struct pawl_put_options){.ignore_lease = s->keeps_lease,
-                                     .lease = s->lease};
-}
-
 /*
  * Commits the next n steps, unless one of their keys has changed since it was
  * read. Without writes, the transaction only makes this check.
@@ -306,7 +370,7 @@ static enum pawl_status commit(struct pawl *p, struct plan *plan, size_t n,
     enum pawl_status st;
 
     for (const struct step *s = steps; s < steps + n; s++) {
-        const struct pawl_put_options o = put_options(s);
+        const struct pawl_put_options o = {.ignore_lease = s->keeps_lease};
 
         if (s->mod_revision != 0 || !checks_range) {
             pawl_txn_if(t, PAWL_KEY_MOD_REVISION, s->key, PAWL_EQUAL,
@@ -341,11 +405,11 @@ static enum pawl_status commit(struct pawl *p, struct plan *plan, size_t n,
 static enum pawl_status put_without_txn(struct pawl *p, struct plan *plan)
 {
     const struct step *s = &plan->steps[plan->n_done];
-    struct pawl_put_options o = put_options(s);
+    const struct pawl_put_options o = {.ignore_lease = s->keeps_lease,
+                                       .fence = plan->options.fence};
     struct pawl_put_result *r = nullptr;
     enum pawl_status st = commit(p, plan, 1, false);
 
-    o.fence = plan->options.fence;
     if (st == PAWL_OK) {
         st = pawl_put(p, s->key, s->value, &o, &r);
     }
@@ -377,10 +441,7 @@ static size_t count_steps(const struct plan *plan, size_t keys_max,
 static enum pawl_status explain_failure(struct pawl *p, struct plan *plan,
                                         size_t n, enum pawl_status st)
 {
-    const char *why =
-        st == PAWL_NOT_FOUND
-            ? "a deleted key was attached to a lease that no longer exists"
-            : pawl_error(p);
+    const char *why = pawl_error(p);
 
     if (n == 1 && (st == PAWL_LIMIT_EXCEEDED || st == PAWL_INVALID)) {
         struct slice key = slice_from(plan->steps[plan->n_done].key);
@@ -463,12 +524,15 @@ enum pawl_status ctl_revert(struct pawl *p, struct pawl_bytes key, int64_t to,
                             const struct ctl_revert_options *options,
                             struct ctl_sync_result **result)
 {
-    struct plan plan = {.is_revert = true, .options.delete_others = true};
+    struct plan plan = {.options = {.delete_others = true,
+                                    .notices = options->notices,
+                                    .fence = options->fence},
+                        .is_revert = true,
+                        .target = to,
+                        .is_one_key = !options->prefix};
     struct pages then;
     enum pawl_status st;
 
-    plan.options.fence = options->fence;
-    plan.is_one_key = !options->prefix;
     arena_init(&plan.arena);
     /* Cannot fail. */
     (void)range_init(&plan.range, key, pawl_text(""), options->prefix, false);
@@ -476,6 +540,18 @@ enum pawl_status ctl_revert(struct pawl *p, struct pawl_bytes key, int64_t to,
     st = to > 0
              ? make_plan(p, &plan, &then)
              : pawl_fail(p, PAWL_INVALID, "revert requires a target revision");
+    if (st == PAWL_OK && plan.refusal != nullptr) {
+        st = pawl_fail(p, PAWL_REJECTED, "nothing was changed: %s",
+                       plan.refusal);
+    } else if (st == PAWL_OK && plan.result.deleted > 0 &&
+               !then.has_permanent_key && !options->allow_empty) {
+        st = pawl_fail(
+            p, PAWL_REJECTED,
+            "nothing was changed: revision %" PRId64 " has nothing to restore "
+            "for '%s'; to delete %s, add --allow-empty",
+            to, arena_printable(&plan.arena, slice_from(key)),
+            options->prefix ? "all keys under the prefix" : "the key");
+    }
     pages_release(&then);
     return finish(p, &plan, st, result);
 }

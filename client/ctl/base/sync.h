@@ -7,6 +7,8 @@
 #ifndef PAWL_CTL_SYNC_H
 #define PAWL_CTL_SYNC_H
 
+#include <stdio.h>
+
 #include "client/c/pawl.h"
 
 /* The key-values before and after are borrowed for the call. Either is NULL if
@@ -16,17 +18,19 @@ typedef bool ctl_on_difference(void *context, const struct pawl_kv *before,
                                const struct pawl_kv *after);
 
 /*
- * Call on_difference() for each key with that prefix whose value differs
- * between two revisions, in key order. Revision 0 means the newest revision.
- * The function reads all of these keys twice, in pages; call_timeout_ms applies
- * to each page.
+ * Call on_difference(), in key order, for each key with that prefix whose value
+ * differs between two revisions, or that has a lease in only one of them.
+ * Revision 0 means the newest revision. The function reads all of these keys
+ * twice, in pages; call_timeout_ms applies to each page.
  */
 enum pawl_status ctl_diff(struct pawl *p, struct pawl_bytes prefix,
                           int64_t from, int64_t to,
                           ctl_on_difference *on_difference, void *context);
 
 struct ctl_revert_options {
-    bool prefix;                    /* all keys that begin with key */
+    bool prefix;      /* all keys that begin with key */
+    bool allow_empty; /* delete keys even if there is none to restore */
+    FILE *notices;    /* names skipped keys; may be NULL */
     const struct pawl_fence *fence; /* fencing token for the writes, or NULL */
 };
 
@@ -38,17 +42,15 @@ struct ctl_sync_result {
     int64_t put, deleted;  /* numbers of keys */
     int64_t leased;        /* differing keys skipped because of a lease */
     int64_t records;       /* records of --once-per that keep their value */
+    int64_t unresolved;    /* skipped keys that count as a difference */
     int64_t transactions;  /* how many were needed; 0: nothing was written */
 };
 
 /*
  * Restore keys to the values that they had at revision `to`, and delete those
- * that did not exist then. A key that had no lease then has none afterwards.
- * The function never changes the keys of locks and elections. With prefix, it
- * also skips the records of `lock --once-per`, each key that had a lease then,
- * and each new key with a lease, which belongs to the client that renews it.
- * Without prefix, a key that had a lease keeps its present one, or gets its old
- * one back if it was deleted.
+ * that did not exist then. docs/develop/history.md has the rules for leases,
+ * locks and the records of `lock --once-per`. A skipped key is unresolved if it
+ * has a lease now, and was permanent then with another value.
  *
  * The keys that differ are collected in memory, and written in one transaction.
  * If the server rejects that as too large (by default, above 127 keys or 1.5
@@ -56,8 +58,8 @@ struct ctl_sync_result {
  * after it has changed some keys; pawl_error() reports how many. It is safe to
  * retry the call. call_timeout_ms applies to each request.
  *
- * PAWL_REJECTED   a key was changed between the read and the write
- * PAWL_NOT_FOUND  the old lease of a deleted key no longer exists
+ * PAWL_REJECTED  a key was changed between the read and the write, a single key
+ *                cannot be restored as it was, or allow_empty is needed
  */
 enum pawl_status ctl_revert(struct pawl *p, struct pawl_bytes key, int64_t to,
                             const struct ctl_revert_options *options,
@@ -71,14 +73,15 @@ struct ctl_sync_options {
      * It must not use the client p. Its return value is ignored. */
     ctl_on_difference *on_difference;
     void *context;
+    FILE *notices;                  /* names skipped keys; may be NULL */
     const struct pawl_fence *fence; /* fencing token for the writes, or NULL */
 };
 
 /*
  * Store the keys and values of the n key-values in kvs, which may be in any
- * order. Keys are written or skipped as by ctl_revert() with a prefix. The
- * function reads all keys from the lowest to the highest given key, or the
- * whole prefix with delete_others.
+ * order. They are written as by ctl_revert(), and become permanent. Each given
+ * key that is skipped is unresolved. The function reads all keys from the
+ * lowest to the highest given key, or the whole prefix with delete_others.
  *
  * PAWL_INVALID  a key is empty, occurs twice, or does not have the prefix
  * PAWL_REJECTED

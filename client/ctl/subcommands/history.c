@@ -18,8 +18,8 @@
 struct entry {
     struct pawl_bytes key;
     struct pawl_change change;
-    /* The value that was replaced; empty if it is missing or compacted. */
-    struct pawl_bytes previous;
+    /* What was replaced; NULL if the key was missing, or that is compacted. */
+    const struct pawl_kv *previous;
 };
 
 struct history {
@@ -85,9 +85,8 @@ static size_t add_page(struct history *h, const struct pawl_bytes *keys,
         const struct entry e = {.key = keys[page->key_numbers[i]],
                                 .change = r->changes[i]};
 
-        if (h->n > 0 && h->entries[h->n - 1].key.data == e.key.data &&
-            e.change.kv != nullptr) {
-            h->entries[h->n - 1].previous = e.change.kv->value;
+        if (h->n > 0 && h->entries[h->n - 1].key.data == e.key.data) {
+            h->entries[h->n - 1].previous = e.change.kv;
         }
         ARRAY_PUSH(h->entries, h->n, h->capacity, e);
     }
@@ -271,17 +270,23 @@ static int read_prefix(struct ctl *ctl, struct history *h)
 static char *value_cell(const struct entry *e)
 {
     const struct pawl_kv *kv = e->change.kv;
+    struct pawl_bytes old =
+        e->previous != nullptr ? e->previous->value : pawl_text("");
     char *text;
     size_t size;
     FILE *out = ctl_memstream(&text, &size);
 
     if (kv == nullptr) {
         ctl_print_escaped(out, pawl_text(e->change.reason));
-    } else if (ctl_has_lines(e->previous, kv->value)) {
-        fprintf(out, "(text, %zu bytes)\n", kv->value.size);
-        ctl_print_lines(out, "    ", e->previous, kv->value);
-    } else {
+    } else if (!ctl_has_lines(old, kv->value)) {
         ctl_print_short(out, kv->value);
+    } else if (e->previous == nullptr && kv->version > 1) {
+        fprintf(out, "(text, %zu bytes; the previous value is compacted)\n",
+                kv->value.size);
+        ctl_print_text(out, "    ", kv->value);
+    } else {
+        fprintf(out, "(text, %zu bytes)\n", kv->value.size);
+        ctl_print_lines(out, "    ", old, kv->value);
     }
     fclose(out);
     /* Remove the last newline, because the table ends the row itself. */
@@ -439,76 +444,26 @@ static int prepare_revert(struct ctl *ctl)
     return ctl_prepare_fence(ctl);
 }
 
-/* Sets *found if a revision (0: the newest) has a key that the revert covers.
- * With --prefix, it covers only keys without a lease. */
-static enum pawl_status has_keys(struct ctl *ctl, int64_t revision, bool *found)
-{
-    struct pawl_get_options o = {
-        .prefix = ctl->options.prefix, .revision = revision, .limit = 1};
-    bool more = true;
-
-    /* The first key usually decides. If not, each read takes twice as many. */
-    *found = false;
-    while (more && !*found) {
-        struct pawl_get_result *r;
-        enum pawl_status st =
-            pawl_get(ctl->pawl, pawl_text(ctl->arguments[0]), &o, &r);
-
-        if (st != PAWL_OK) {
-            return st;
-        }
-        for (size_t i = 0; i < r->n_kvs; i++) {
-            if (!o.prefix || r->kvs[i].lease == 0) {
-                *found = true;
-            }
-        }
-        o.limit *= 2;
-        more = r->more;
-        pawl_free(r);
-    }
-    return PAWL_OK;
-}
-
-/* Sets *deletes_all if there are keys now, but none at the revision of --to. */
-static enum pawl_status would_delete_all(struct ctl *ctl, bool *deletes_all)
-{
-    bool had_keys;
-    enum pawl_status st = has_keys(ctl, ctl->options.to.revision, &had_keys);
-
-    *deletes_all = false;
-    if (st != PAWL_OK || had_keys) {
-        return st;
-    }
-    return has_keys(ctl, 0, deletes_all);
-}
-
 static int run_revert(struct ctl *ctl)
 {
     const struct ctl_revert_options o = {.prefix = ctl->options.prefix,
+                                         .allow_empty =
+                                             ctl->options.allow_empty,
+                                         .notices = ctl->err,
                                          .fence = ctl_fence(ctl)};
     struct ctl_sync_result *r = nullptr;
     enum pawl_status st = ctl_find_revision(ctl, &ctl->options.to);
-    bool deletes_all = false;
+    bool is_partial;
     int code;
 
-    if (st == PAWL_OK && !ctl->options.allow_empty) {
-        st = would_delete_all(ctl, &deletes_all);
-    }
-    if (deletes_all) {
-        return ctl_error(
-            ctl,
-            "nothing was changed: revision %" PRId64
-            " has nothing to restore for '%s'; to delete %s, add --allow-empty",
-            ctl->options.to.revision, ctl->arguments[0],
-            o.prefix ? "all keys under the prefix" : "the key");
-    }
     if (st == PAWL_OK) {
         st = ctl_revert(ctl->pawl, pawl_text(ctl->arguments[0]),
                         ctl->options.to.revision, &o, &r);
     }
+    is_partial = st == PAWL_OK && r->unresolved > 0;
     code = ctl_report(ctl, st, describe_revert, r);
     hint_at_history_start(ctl, st);
-    return code;
+    return is_partial ? CTL_DIFFERENT : code;
 }
 
 const struct ctl_subcommand ctl_history_subcommands[] = {
@@ -523,15 +478,22 @@ const struct ctl_subcommand ctl_history_subcommands[] = {
      "FROM and TO are revisions, or times such as 10m, 3d or 2026-01-31. TO\n"
      "defaults to the latest revision. Lines marked - show the value at\n"
      "FROM, and lines marked + the value at TO. Text is compared line by\n"
-     "line, as by 'diff -u'.\n",
+     "line, as by 'diff -u'. A line marked ~ names a key that has a lease\n"
+     "at only one of the two revisions.\n",
      .min = 2, .max = 3, .expected = "a prefix, and one or two revisions",
      .prepare = prepare_diff, .flags = {CTL_FLAG(exit_code)}, .run = run_diff},
     {"revert", nullptr, "KEY", "restore keys to an earlier revision",
      "Keys that did not exist at that revision are deleted. The revert is\n"
      "one transaction, or several if the server's limits require it, and\n"
      "stops if a key is modified concurrently. 'pawlctl diff KEY WHEN'\n"
-     "shows what would be undone. A key that was permanent then is so again.\n"
-     "--prefix skips other keys with a lease, and the records of --once-per.\n",
+     "shows what would be undone. A revert that has keys to delete, but none\n"
+     "to restore, needs --allow-empty.\n\n"
+     "A single key is restored as it was, or the command fails: a permanent\n"
+     "key is permanent again, and a value that had a lease returns only\n"
+     "while the key still has that lease.\n\n"
+     "--prefix skips the records of --once-per, and each key that has a\n"
+     "lease now or had one then. If such a key was permanent then, with\n"
+     "another value, pawlctl names it, reverts the rest, and exits with 4.\n",
      .min = 1, .max = 1, .expected = "a key", .prepare = prepare_revert,
      .flags = {CTL_FLAG(to), CTL_FLAG(prefix), CTL_FLAG(all_keys),
                CTL_FLAG(allow_empty), CTL_FENCE_FLAGS},

@@ -346,12 +346,14 @@ static int run_import(struct ctl *ctl)
         .dry_run = ctl->options.dry_run,
         .on_difference = ctl->options.dry_run ? ctl_print_difference : nullptr,
         .context = ctl,
+        .notices = ctl->err,
         .fence = ctl_fence(ctl),
     };
     struct ctl_sync_result *r;
     enum pawl_status st =
         ctl_sync(ctl->pawl, ctl->import->kvs, ctl->import->n, &o, &r);
 
+    ctl->has_printed_difference |= st == PAWL_OK && r->unresolved > 0;
     return ctl_report(ctl, st, describe_import, r);
 }
 
@@ -367,7 +369,9 @@ const struct ctl_subcommand ctl_import_subcommands[] = {
      "must not contain any.\n\n"
      "Only keys that differ are written, in one transaction, or in several\n"
      "if the server's limits require it. They become permanent. --delete\n"
-     "keeps keys with a lease. The records of --once-per are not changed.\n",
+     "keeps keys with a lease. The records of --once-per, and keys that have\n"
+     "a lease in FILE, are never written. Each key of the input that is\n"
+     "skipped is named, and counts as a difference for --exit-code.\n",
      .max = 2, .expected = "a file or a directory, and a prefix",
      .prepare = prepare_import,
      .flags = {CTL_FLAG(delete_others), CTL_FLAG(all_keys),

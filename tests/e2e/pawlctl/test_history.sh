@@ -95,7 +95,7 @@ check "a revert of a prefix counts the keys with a lease" prints_exactly \
 check "and does not change them" prints_exactly 1 ctl get services/ --prefix --print-value-only
 ctl lease revoke "$lease" >/dev/null
 check "a key does not return without its lease" \
-    fails_with "lease that no longer exists" ctl revert leased --to "$leased"
+    fails_with "had a lease that it no longer has" ctl revert leased --to "$leased"
 
 # ---- export and import --------------------------------------------------------
 printf 'a "b"\n\303\274' | ctl put x/text >/dev/null
@@ -172,3 +172,11 @@ check "a key keeps its time and user in a restore" \
     prints_exactly "${times% *} app" changes /app/k '.time, .user'
 check "a time whose writes were lost is compacted" \
     fails_with "the oldest available time" ctl get /app/k --at "$lost_time"
+
+put lines $'a\nb\n' >/dev/null
+ctl compaction "$(put lines $'a\nc\n')" >/dev/null
+put lines $'a\nd\n' >/dev/null
+for flag in --limit=5 --prefix; do
+    check "history $flag does not compare a text with a compacted one" exits_with 0 \
+        $'    -c\n    +d\n* 4 bytes; the previous value is compacted)\n     a\n     c\n' ctl history lines "$flag"
+done
