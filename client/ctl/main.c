@@ -373,6 +373,9 @@ static int run_subcommand(struct ctl *ctl, const struct ctl_subcommand *sub,
                          ctl_options_conflict(&ctl->options));
     }
     code = ctl_count_arguments(ctl);
+    if (code == CTL_OK && sub->writes_keys) {
+        code = ctl_prepare_fence(ctl);
+    }
     if (code == CTL_OK && sub->prepare != nullptr) {
         code = sub->prepare(ctl);
     }

@@ -99,7 +99,8 @@ struct ctl_subcommand {
     bool takes_command; /* the words after "--" are not arguments */
     /* As etcdctl, "--" may be omitted: the command follows max arguments. */
     bool has_optional_dashes;
-    bool is_local; /* needs no connection */
+    bool is_local;    /* needs no connection */
+    bool writes_keys; /* it is fenced: see fence.h; it needs CTL_FENCE_FLAGS */
     /* run() itself checks that the endpoints belong to one cluster, after it
      * has printed their status. Other subcommands do not run if the endpoints
      * belong to different clusters. */

@@ -11,11 +11,12 @@
 #include "proto/base/base.h"
 
 #define VARIABLE "PAWLCTL_FENCE"
+#define DAEMON_LOCKS "PAWLCTL_FENCED"
 
-/* Returns the name of the variable for the nth enclosing lock, from 1. */
-static const char *nth_name(struct ctl *ctl, size_t n)
+/* Returns the name of the nth variable of a list, from 1. */
+static const char *nth_name(struct ctl *ctl, const char *list, size_t n)
 {
-    return ctl_keep(ctl, mem_printf(VARIABLE "_%zu", n));
+    return ctl_keep(ctl, mem_printf("%s_%zu", list, n));
 }
 
 /* Returns NULL if the variable is unset or empty. */
@@ -26,16 +27,16 @@ static const char *value_of(const char *name)
     return text != nullptr && text[0] != '\0' ? text : nullptr;
 }
 
-static void add_enclosing_lock(struct ctl *ctl, const char *text)
+static void add_lock(struct ctl *ctl, const char *list, const char *text)
 {
     const char *listed;
     size_t n = 1;
 
-    while ((listed = value_of(nth_name(ctl, n))) != nullptr &&
+    while ((listed = value_of(nth_name(ctl, list, n))) != nullptr &&
            strcmp(listed, text) != 0) {
         n++;
     }
-    setenv(nth_name(ctl, n), text, 1);
+    setenv(nth_name(ctl, list, n), text, 1);
 }
 
 void ctl_export_fence(struct ctl *ctl, const struct pawl_lock_result *lock)
@@ -45,12 +46,13 @@ void ctl_export_fence(struct ctl *ctl, const struct pawl_lock_result *lock)
                         lock->token, (const char *)lock->key.data));
 
     if (ctl->options.leave_daemons) {
+        add_lock(ctl, DAEMON_LOCKS, text);
         return;
     }
     if (value_of(VARIABLE) != nullptr) {
-        add_enclosing_lock(ctl, value_of(VARIABLE));
+        add_lock(ctl, VARIABLE, value_of(VARIABLE));
     }
-    add_enclosing_lock(ctl, text);
+    add_lock(ctl, VARIABLE, text);
     if (!ctl->options.shared) { /* a shared lock's token fences only reads */
         setenv(VARIABLE, text, 1);
     }
@@ -145,6 +147,17 @@ static int check_lock(struct ctl *ctl, const char *name)
     return code;
 }
 
+static int check_list(struct ctl *ctl, const char *list)
+{
+    int code = CTL_OK;
+
+    for (size_t n = 1;
+         code == CTL_OK && value_of(nth_name(ctl, list, n)) != nullptr; n++) {
+        code = check_lock(ctl, nth_name(ctl, list, n));
+    }
+    return code;
+}
+
 int ctl_check_other_locks(struct ctl *ctl)
 {
     int code;
@@ -153,14 +166,14 @@ int ctl_check_other_locks(struct ctl *ctl)
         return CTL_OK;
     }
     code = check_lock(ctl, VARIABLE);
-    for (size_t n = 1; code == CTL_OK && value_of(nth_name(ctl, n)) != nullptr;
-         n++) {
-        code = check_lock(ctl, nth_name(ctl, n));
+    if (code == CTL_OK && ctl->options.fenced == CTL_YES) {
+        code = check_list(ctl, DAEMON_LOCKS);
     }
-    return code;
+    return code == CTL_OK ? check_list(ctl, VARIABLE) : code;
 }
 
 const struct pawl_fence *ctl_fence(const struct ctl *ctl)
 {
+    ASSERT(ctl->subcommand->writes_keys);
     return ctl->fence.token != 0 ? &ctl->fence : nullptr;
 }

@@ -437,11 +437,8 @@ static int prepare_revert(struct ctl *ctl)
     if (ctl->options.to.revision == 0 && ctl->options.to.time_s == 0) {
         return ctl_usage(ctl, ctl->subcommand, "--to is required");
     }
-    if (ctl->options.prefix &&
-        ctl_check_all_keys(ctl, ctl->arguments[0]) != CTL_OK) {
-        return CTL_USAGE;
-    }
-    return ctl_prepare_fence(ctl);
+    return ctl->options.prefix ? ctl_check_all_keys(ctl, ctl->arguments[0])
+                               : CTL_OK;
 }
 
 static int run_revert(struct ctl *ctl)
@@ -494,7 +491,8 @@ const struct ctl_subcommand ctl_history_subcommands[] = {
      "--prefix skips the records of --once-per, and each key that has a\n"
      "lease now or had one then. If such a key was permanent then, with\n"
      "another value, pawlctl names it, reverts the rest, and exits with 4.\n",
-     .min = 1, .max = 1, .expected = "a key", .prepare = prepare_revert,
+     .min = 1, .max = 1, .expected = "a key", .writes_keys = true,
+     .prepare = prepare_revert,
      .flags = {CTL_FLAG(to), CTL_FLAG(prefix), CTL_FLAG(all_keys),
                CTL_FLAG(allow_empty), CTL_FENCE_FLAGS},
      .run = run_revert},

@@ -306,10 +306,9 @@ static int prepare_import(struct ctl *ctl)
     if (ctl->options.delete_others && prefix == nullptr) {
         return ctl_usage(ctl, ctl->subcommand, "--delete requires a PREFIX");
     }
-    if ((ctl->options.delete_others &&
-         (ctl_check_all_keys(ctl, prefix) != CTL_OK ||
-          check_separator(ctl, prefix) != CTL_OK)) ||
-        ctl_prepare_fence(ctl) != CTL_OK) {
+    if (ctl->options.delete_others &&
+        (ctl_check_all_keys(ctl, prefix) != CTL_OK ||
+         check_separator(ctl, prefix) != CTL_OK)) {
         return CTL_USAGE;
     }
     ctl->import = mem_alloc(1, sizeof(*ctl->import));
@@ -373,7 +372,7 @@ const struct ctl_subcommand ctl_import_subcommands[] = {
      "a lease in FILE, are never written. Each key of the input that is\n"
      "skipped is named, and counts as a difference for --exit-code.\n",
      .max = 2, .expected = "a file or a directory, and a prefix",
-     .prepare = prepare_import,
+     .writes_keys = true, .prepare = prepare_import,
      .flags = {CTL_FLAG(delete_others), CTL_FLAG(all_keys),
                CTL_FLAG(allow_empty), CTL_FLAG(dry_run), CTL_FLAG(exit_code),
                CTL_FLAG(strip_newline), CTL_FLAG(source), CTL_FENCE_FLAGS},

@@ -68,9 +68,6 @@ static int prepare_put(struct ctl *ctl)
         return ctl_usage(ctl, ctl->subcommand,
                          "--ttl cannot be used with --lease or --ignore-lease");
     }
-    if (ctl_prepare_fence(ctl) != CTL_OK) {
-        return CTL_USAGE;
-    }
     if (ctl->n == 2 &&
         (ctl->options.as_etcdctl || strcmp(ctl->arguments[1], "-") != 0)) {
         ctl->input = mem_strdup(ctl->arguments[1]);
@@ -261,7 +258,7 @@ static int prepare_del(struct ctl *ctl)
     if (code == CTL_OK && ctl->n == 2 && !o->range) {
         code = check_end(ctl);
     }
-    return code == CTL_OK ? ctl_prepare_fence(ctl) : code;
+    return code;
 }
 
 static int run_del(struct ctl *ctl)
@@ -284,7 +281,7 @@ const struct ctl_subcommand ctl_kv_subcommands[] = {
      "Exits with 6 if there was no response, in which case the value may or\n"
      "may not have been stored. Exits with 7 if the write is fenced and\n"
      "its fencing token is stale or invalid.\n",
-     .min = 1, .max = 2, .expected = "a key and a value",
+     .min = 1, .max = 2, .expected = "a key and a value", .writes_keys = true,
      .prepare = prepare_put,
      .flags = {CTL_FLAG(lease), CTL_FLAG(prev_kv), CTL_FLAG(ignore_value),
                CTL_FLAG(ignore_lease), CTL_FLAG(key_ttl_s), CTL_FENCE_FLAGS},
@@ -309,7 +306,8 @@ const struct ctl_subcommand ctl_kv_subcommands[] = {
     {"del", nullptr, "KEY [END]", "delete keys and print the count",
      "With END and --range, deletes all keys from KEY up to, but not\n"
      "including, END.\n",
-     .min = 1, .max = 2, .expected = CTL_RANGE_EXPECTED, .prepare = prepare_del,
+     .min = 1, .max = 2, .expected = CTL_RANGE_EXPECTED, .writes_keys = true,
+     .prepare = prepare_del,
      .flags = {CTL_FLAG(prefix), CTL_FLAG(from_key), CTL_FLAG(prev_kv),
                CTL_FLAG(range), CTL_FLAG(all_keys), CTL_FENCE_FLAGS},
      .run = run_del},

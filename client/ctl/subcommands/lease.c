@@ -145,7 +145,7 @@ static void print_change(void *context, bool is_registered)
 static int prepare_register(struct ctl *ctl)
 {
     return ctl->command[0] != nullptr
-               ? ctl_prepare_fence(ctl)
+               ? CTL_OK
                : ctl_usage(ctl, ctl->subcommand, "expected a command after --");
 }
 
@@ -207,7 +207,7 @@ const struct ctl_subcommand ctl_lease_subcommands[] = {
      "COMMAND keeps running. The key is written again as soon as a server\n"
      "is reachable and no other client holds the key.\n",
      .min = 2, .max = 2, .expected = "a key, a value, and a command after --",
-     .takes_command = true, .prepare = prepare_register,
+     .takes_command = true, .writes_keys = true, .prepare = prepare_register,
      .flags = {CTL_FLAG(ttl_s), CTL_FENCE_FLAGS}, .run = run_register},
     {},
 };

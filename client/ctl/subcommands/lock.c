@@ -296,6 +296,13 @@ static int await_signal(struct ctl *ctl, const struct pawl_hold *hold)
     if (fflush(ctl->out) != 0) {
         return CTL_FAILED; /* the token could not be printed */
     }
+    /* The user may have meant a subcommand, as in `pawlctl lock list`. */
+    if (!ctl->options.quiet && isatty(fileno(ctl->out))) {
+        ctl_say(ctl->err,
+                "Holding '%s' until you press Ctrl-C; 'pawlctl locks' lists "
+                "all locks",
+                ctl->arguments[0]);
+    }
     if (ctl_child_hold(hold->keepalive) != 0) {
         return CTL_OK;
     }
@@ -617,12 +624,12 @@ const struct ctl_subcommand ctl_lock_subcommands[] = {
      "are passed in the environment as PAWL_LOCK_KEY and\n"
      "PAWL_FENCING_TOKEN. A pawlctl started by COMMAND inherits the endpoint\n"
      "and TLS flags, but not --user and --password.\n\n"
-     "The put, del, txn, import, revert and register of that pawlctl are\n"
-     "fenced: they fail once any enclosing lock has been released or lost,\n"
-     "unless that lock has --leave-daemons. A write to another cluster, or\n"
-     "by a user who may not read the lock, needs --fenced=false. With\n"
-     "--fenced, a write also fails if sudo or ssh has dropped the "
-     "variables.\n\n"
+     "That pawlctl's writes of keys are fenced, except under the name\n"
+     "etcdctl: they fail once any enclosing lock, even a shared one, has\n"
+     "been released or lost. A write to another cluster, or by a user who\n"
+     "may not read the lock, needs --fenced=false. A lock with\n"
+     "--leave-daemons counts only for a write with --fenced, which also\n"
+     "fails if sudo or ssh has dropped the variables.\n\n"
      "The lock is released when COMMAND and all its descendants, including\n"
      "daemons, have exited. SIGINT, SIGTERM and SIGQUIT are forwarded to\n"
      "all of them; SIGHUP, SIGUSR1, SIGUSR2 and SIGWINCH only to\n"

@@ -313,7 +313,6 @@ static bool add_command(struct ctl *ctl, struct pawl_txn *t, char *text)
         return reject(ctl,
                       "--at must be a revision, not a time, in a transaction");
     }
-    line.options.fenced = CTL_NO; /* the fence belongs to the transaction */
     return add_operation(&line, t);
 }
 
@@ -433,10 +432,7 @@ bool ctl_read_txn(struct ctl *ctl, FILE *in, struct pawl_txn *t)
 static int prepare_txn(struct ctl *ctl)
 {
     ctl->txn = pawl_txn_new();
-    return ctl_prepare_fence(ctl) == CTL_OK &&
-                   ctl_read_txn(ctl, stdin, ctl->txn)
-               ? CTL_OK
-               : CTL_USAGE;
+    return ctl_read_txn(ctl, stdin, ctl->txn) ? CTL_OK : CTL_USAGE;
 }
 
 static int run_txn(struct ctl *ctl)
@@ -465,7 +461,7 @@ const struct ctl_subcommand ctl_txn_subcommands[] = {
      "Commands take their own flags, as on the command line. The command\n"
      "txn begins a nested transaction: its three lists follow.\n",
      .expected = "no arguments; the transaction is read from standard input",
-     .prepare = prepare_txn, .run = run_txn,
+     .writes_keys = true, .prepare = prepare_txn, .run = run_txn,
      .flags = {CTL_FLAG(interactive), CTL_FENCE_FLAGS}},
     {},
 };

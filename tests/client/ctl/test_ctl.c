@@ -112,8 +112,17 @@ static int run_at(const struct ctl_subcommand *sub, const char *endpoints)
 {
     char name[64], line[256], *argv[16], *rest;
     const char *arguments = &"1 1 1"[sub->min > 0 ? 6 - 2 * sub->min : 5];
+    FILE *input = tmpfile();
     size_t n = 0;
 
+    fputs(strcmp(sub->name, "import") == 0 ? "[{\"key\":\"1\",\"value\":\"\"}]"
+          : strcmp(sub->name, "txn") == 0  ? "\nget 1\n\n\n"
+                                           : "1\n1\n",
+          input);
+    rewind(input);
+    ck_assert_int_eq(dup2(fileno(input), STDIN_FILENO), STDIN_FILENO);
+    fclose(input);
+    clearerr(stdin);
     snprintf(name, sizeof(name), "%s%s%s", sub->name, sub->subname ? " " : "",
              sub->subname ? sub->subname : "");
     for (size_t i = 0; i < ARRAY_LENGTH(valid_arguments); i++) {
@@ -142,26 +151,15 @@ TEST(every_subcommand_fails_with_the_endpoints_of_two_clusters)
     other.cluster_id = 2;
     snprintf(both, sizeof(both), "%s,%s", fake.address, other.address);
     for (size_t i = 0; (sub = ctl_subcommand_at(i)) != nullptr; i++) {
-        FILE *input = tmpfile();
-        int code;
-
-        fputs(strcmp(sub->name, "import") == 0
-                  ? "[{\"key\":\"1\",\"value\":\"\"}]"
-              : strcmp(sub->name, "txn") == 0 ? "\nget 1\n\n\n"
-                                              : "1\n1\n",
-              input);
-        rewind(input);
-        ck_assert_int_eq(dup2(fileno(input), STDIN_FILENO), STDIN_FILENO);
-        clearerr(stdin);
         if (!sub->is_local) {
-            code = run_at(sub, both);
+            int code = run_at(sub, both);
+
             ck_assert_msg(code != CTL_OK &&
                               (strstr(err, "different clusters") ||
                                strstr(out, "different clusters")),
                           "%s %s: %d, %s", sub->name,
                           sub->subname ? sub->subname : "", code, err);
         }
-        fclose(input);
     }
     /* compare has its endpoints as arguments. */
     ck_assert_int_ne(RUN(W("compare"), W("--dial-timeout=1h"),
@@ -170,6 +168,47 @@ TEST(every_subcommand_fails_with_the_endpoints_of_two_clusters)
     ck_assert_ptr_nonnull(strstr(err, "different clusters"));
     ck_assert_uint_eq(fake_calls(&fake, FAKE_SNAPSHOT), 0);
     fake_stop(&other);
+}
+
+static unsigned count_writes(void)
+{
+    return fake_calls(&fake, FAKE_PUT) + fake_calls(&fake, FAKE_DELETE) +
+           fake_calls(&fake, FAKE_TXN);
+}
+
+/* These subcommands run until they are interrupted. */
+static bool is_endless(const struct ctl_subcommand *sub)
+{
+    const char *name = sub->subname != nullptr ? sub->subname : sub->name;
+
+    return strcmp(name, "watch") == 0 || strcmp(name, "lock") == 0 ||
+           strcmp(name, "elect") == 0 || strcmp(name, "keep-alive") == 0;
+}
+
+TEST(every_subcommand_that_writes_keys_says_so_and_sends_the_token)
+{
+    const struct ctl_subcommand *sub;
+
+    for (size_t i = 0; (sub = ctl_subcommand_at(i)) != nullptr; i++) {
+        bool has_flag = false;
+        unsigned before;
+
+        for (const size_t *flag = sub->flags; *flag != 0; flag++) {
+            has_flag |= *flag == CTL_FLAG(fenced);
+        }
+        ck_assert_msg(has_flag == sub->writes_keys, "%s", sub->name);
+        if (sub->is_local || is_endless(sub)) {
+            continue;
+        }
+        unsetenv("PAWLCTL_FENCE");
+        ck_assert_int_eq(RUN(W("put"), W("1"), W("v")), CTL_OK);
+        before = count_writes();
+        setenv("PAWLCTL_FENCE", "1:9:job/1", 1);
+        (void)run_at(sub, fake.address); /* the fake lacks many methods */
+        ck_assert_msg((count_writes() > before) == sub->writes_keys, "%s: %s",
+                      sub->name, err);
+        ck_assert_str_eq(fake.fence_key, sub->writes_keys ? "job/1" : "");
+    }
 }
 
 TEST(input_that_is_too_large_is_rejected)
@@ -950,6 +989,19 @@ static void await_text(int fd, const char *text)
         ck_assert_uint_lt(i, sizeof(got) - 1);
         ck_assert_msg(read(fd, got + i, 1) == 1, "%s", got);
     }
+}
+
+TEST(lock_without_a_command_says_at_a_terminal_what_it_holds)
+{
+    int terminal;
+    pid_t pid = start_job((char *[]){W("job"), W("lock"), W("list"), nullptr},
+                          &terminal);
+
+    await_text(terminal,
+               "Holding 'list' until you press Ctrl-C; 'pawlctl locks'");
+    ck_assert_int_eq(write(terminal, "\x03", 1), 1);
+    ck_assert_int_eq(waitpid(pid, nullptr, 0), pid);
+    close(terminal);
 }
 
 TEST(ctrl_z_stops_command_and_pawlctl_and_both_continue)

@@ -79,6 +79,14 @@ check "and one under two more locks" \
 check "a lock in the middle counts too" exits_with 7 '*--fenced=false' "${lock[@]}" outer -- bash -c '
     pawlctl lock middle -- bash -c "export -p >variables" && . ./variables &&
     pawlctl lock inner -- pawlctl put /app/k late'
+for inner in '' --leave-daemons; do
+    # shellcheck disable=SC2086 # word splitting is intended
+    check "--fenced under 'lock inner $inner' needs an outer lock with --leave-daemons" exits_with 7 "*'job/" \
+        late lock job --leave-daemons -- pawlctl lock inner $inner -- pawlctl put /app/k late --fenced
+    # shellcheck disable=SC2086
+    check "and is applied while that is held" exits_with 0 OK \
+        "${lock[@]}" job --leave-daemons -- pawlctl lock inner $inner -- pawlctl put /app/j 1 --fenced
+done
 # pawlctl 1.2.0 sets only PAWLCTL_FENCE.
 check "an outer lock of 1.2.0 counts" \
     is_fenced lock job -- env -u PAWLCTL_FENCE_1 pawlctl lock inner -- pawlctl put /app/k late
@@ -133,6 +141,7 @@ check "a denied put outside a lock gets no advice" bash -c '! pawlctl --user app
 
 check "--fenced=false opts out" is_applied lock job -- pawlctl lock inner -- pawlctl put /app/k 3 --fenced=false
 check "a daemon that was left behind is not fenced" is_applied lock job --leave-daemons -- pawlctl put /app/k 5
+check "nor is it under a lock of its own" is_applied lock job --leave-daemons -- pawlctl lock inner -- pawlctl put /app/k 5
 check "nor is a write under the name etcdctl" is_applied lock job -- ./etcdctl put /app/k 6
 check "a read is not fenced" is_applied lock job -- pawlctl get /app/k
 check "nor is a dry run" is_applied lock job -- pawlctl lock inner -- pawlctl import keys.json --dry-run
