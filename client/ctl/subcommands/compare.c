@@ -646,7 +646,7 @@ const struct ctl_subcommand ctl_compare_subcommands[] = {
      "granted TTLs and keys; and users and roles. Old revisions and\n"
      "passwords are not compared. Prints the first ten differences of each\n"
      "kind. The command is read-only, and uses the same user and\n"
-     "certificates for both stores.\n\n"
+     "certificates for both stores. That user needs the root role.\n\n"
      "Exits with 0 if the stores are equal, 4 if they differ, and 1 if the\n"
      "comparison is inconclusive, for example because a store changed while\n"
      "it ran (see 'freeze').\n",

@@ -52,7 +52,8 @@ const struct ctl_subcommand ctl_guard_subcommands[] = {
      "fencing token of a holder of LOCK, as sent by 'put --fenced'. This\n"
      "applies to every client and user. Such keys are still deleted when\n"
      "their lease expires or is revoked. PREFIX must not overlap another\n"
-     "guarded prefix, or the keys under LOCK/.\n",
+     "guarded prefix, or the keys under LOCK/. Keep other locks outside it\n"
+     "too, because acquiring one is a write. Guards need the root role.\n",
      .min = 2, .max = 2, .expected = "a prefix and a lock name",
      .method = "Guards/Add",
      .text = "Prefix {prefix} is guarded by lock {lock}\n"},

@@ -289,6 +289,8 @@ const struct ctl_subcommand ctl_kv_subcommands[] = {
     {"get", nullptr, "KEY [END]", "print keys and values",
      "With END, gets all keys from KEY up to, but not including, END. If no\n"
      "key matches, it prints nothing and exits with 0.\n\n"
+     "WHEN is local time unless it has a zone, as in 2026-01-31T14:05:09Z.\n"
+     "A time that is in the future, or occurs twice or never, is an error.\n\n"
      "A response is limited to 256 MiB. --stream reads any number of keys\n"
      "in chunks, all from the same revision, with no timeout. It cannot be\n"
      "combined with another sort order, or with the --min and --max flags.\n"

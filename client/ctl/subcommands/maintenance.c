@@ -268,7 +268,8 @@ static int run_freeze(struct ctl *ctl)
 const struct ctl_subcommand ctl_endpoint_subcommands[] = {
     {"endpoint", "status", "", "print the status of each endpoint",
      "Queries every endpoint in parallel. Exits with 5 if any of them\n"
-     "did not respond.\n",
+     "did not respond. In JSON, version is that of the etcd API, and\n"
+     "pawlVersion that of pawl.\n",
      .flags = {CTL_FLAG(cluster)}, .checks_cluster_ids_itself = true,
      .run = run_status},
     {"endpoint", "health", "", "check the health of each endpoint",
@@ -313,7 +314,8 @@ const struct ctl_subcommand ctl_maintenance_subcommands[] = {
     {"freeze", nullptr, "", "make a cluster read-only for migration",
      "Raises the CORRUPT alarm. Keys and leases do not change until\n"
      "'alarm disarm' is run. Reads, keepalives and backups still work, but\n"
-     "health checks fail.\n",
+     "health checks fail. The command waits until each of --endpoints has\n"
+     "applied all earlier writes.\n",
      .run = run_freeze},
     {"endpoint", "hashkv", "", "print a hash of each endpoint's keys",
      "Members have the same hash at the same revision (--rev) if they have\n"

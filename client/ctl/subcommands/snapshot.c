@@ -276,7 +276,8 @@ const struct ctl_subcommand ctl_snapshot_subcommands[] = {
      "verified, older files with such names are removed, so that N remain.\n"
      "If a backup in DIR has a lower revision than an older one, the\n"
      "cluster may have lost its data; in that case nothing is removed, and\n"
-     "the command exits with 1. The last backup of each cluster ID is kept.\n",
+     "the command exits with 1. The last backup of each cluster ID is kept.\n"
+     "The disk needs space for N + 1 backups, and 64 MiB more.\n",
      .min = 1, .max = 1, .expected = "one FILE or DIR",
      .flags = {CTL_FLAG(keep), CTL_FLAG(stale)}, .prepare = prepare_save,
      .run = run_save},

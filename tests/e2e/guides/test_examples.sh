@@ -239,7 +239,7 @@ STATUS=1 check "$fenced fails with run-backup" fails run job "$fenced"
 check "$fenced writes nothing then" value_is backup/last ''
 check "$fenced" run job "$fenced"
 check "$fenced writes the date" prints_line '[0-9]:[0-9]{2}:[0-9]{2}' ctl get backup/last
-check "pawlctl.1: a transaction" run job 'pawlctl.1: COMMANDS'
+check "pawlctl.1: a transaction" run job 'pawlctl.1: EXAMPLES 8'
 check "pawlctl.1: it creates the key" value_is colour blue
 
 mkdir "$dir/backup" && ctl snapshot save "$dir/backup/backup.db" >>"$dir/start.log" 2>&1

@@ -107,7 +107,7 @@ check "a real etcdctl in a job keeps the user's variable" \
 
 export ETCDCTL_ENDPOINTS=http://$production
 tls=(env -C /usr ETCDCTL_CACERT=ca PAWLCTL_CERT=crt ETCDCTL_KEY=/key)
-show=(job -- sh -c 'env | grep -E "^(PAWL|ETCD)CTL_" | grep -vE "^(ETCDCTL_ENDPOINTS|PAWLCTL_FENCE(_1)?)=" | LC_ALL=C sort | xargs')
+show=(job -- sh -c 'env | grep -E "^(PAWL|ETCD)CTL_" | grep -vE "^(ETCDCTL_ENDPOINTS|PAWLCTL_FENCE(D?_1)?)=" | LC_ALL=C sort | xargs')
 flags=(--key other --insecure-skip-tls-verify --insecure-transport=false)
 paths="ETCDCTL_CACERT=/usr/ca ETCDCTL_KEY=/key PAWLCTL_CERT=/usr/crt"
 check "a path becomes absolute in its own variable, and nothing else is exported" \

@@ -13,7 +13,7 @@ prints_words() { printed=$("${@:2}") && [ "$(xargs <<<"$printed")" = "$1" ]; }
 # page_has_all PAGE: each line of standard input, a flag or a command, is in it
 page_has_all() {
     local text word missing=0
-    text=$(sed 's/\\-/-/g; s/\\f[IRB]//g' "$1")
+    text=$(sed 's/\\-/-/g; s/"//g' "$1")
     while read -r word; do
         if ! grep -qE -e "(^|[ ,])$word([ ,=]|\$)" <<<"$text"; then
             echo "$1 lacks $word"
@@ -26,9 +26,10 @@ check "pawld --help has at most 80 columns" test "$(pawld --help | wc -L)" -le 8
 commands=$(pawlctl --help | sed '/^global flags/,$d' | grep -oE '^  [a-z-]+( [a-z-]+)*' | cut -c3-)
 flags=$(xargs -L1 pawlctl help <<<"$commands" | grep -oE '^  (-., |    )--[a-z-]+' | cut -c7- | sort -u)
 check "pawlctl.1 has each command" page_has_all client/ctl/pawlctl.1 <<<"$commands"
-# grep -v: these flags are pawld's
+# grep -v: these flags are pawld's, except that --min and --max stand for several
 check "pawlctl.1 has each flag, and no others" diff <(echo "$flags") \
-    <(sed 's/\\-/-/g' client/ctl/pawlctl.1 | grep -oE -e '--[a-z][a-z-]*' | grep -vx -e --restore-from -e --client-cert-auth | sort -u)
+    <(sed 's/\\-/-/g' client/ctl/pawlctl.1 | grep -oE -e '--[a-z][a-z-]*' |
+        grep -vxE -e '--(restore-from|client-cert-auth|listen-client-urls|auto-compaction-retention|leader-priority|quota-.*|.*-crl-file|min|max)' | sort -u)
 
 # ---- flags that exclude each other --------------------------------------------
 check "--discovery-srv with --endpoints is rejected" grep -q 'cannot be used with --endpoints' \
