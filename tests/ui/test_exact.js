@@ -318,6 +318,26 @@ async function testSemaphore(page) {
     await page.fill('#filter', 'latec');
     await page.waitForSelector('[data-lock=two]:has-text("latecomer is waiting"):not(:has(.danger))');
   });
+  await test('a row has Break only for the client that the filter names', async () => {
+    const queues = {three: [3, 'other', 'api-1-canary', 'api-1'], canary: [2, 'other', 'api-1-canary'], waits: [0, 'api-1-canary', 'api-1'],
+                    word: [2, 'web-api-1', 'ann@api-1, pid 7'], twice: [2, 'ann@api-1, pid 7', 'ann@api-1, pid 8']};
+    for (const [name, [permits, ...clients]] of Object.entries(queues)) {
+      for (const owner of clients) {
+        const {ID: lease} = await call('lease/grant', {TTL: '600'});
+        await call('pawl/lock/acquire', {name: encode(name), value: encode(owner), lease, permits, queue_only: true});
+      }
+    }
+    await page.fill('#filter', 'api-1');
+    await page.waitForSelector('[data-lock=word] .holder a:text-is("ann@api-1, pid 7")');
+    await countIs(page, '[data-lock]', 5);
+    equal(await texts(page.locator('[data-lock]:has(.danger) .holder a')), ['api-1', 'ann@api-1, pid 7']);
+  });
+  await test('the filter finds a lock by a part of its lease ID, in upper case', async () => {
+    await call('lease/grant', {TTL: '600', ID: String(0xabcdef012345)});
+    await call('lock/lock', {name: encode('hex'), lease: String(0xabcdef012345)});
+    await page.fill('#filter', 'ABCDEF01');
+    await page.waitForSelector('tbody tr:only-child[data-lock=hex]');
+  });
   await test('the filter finds a late holder, and the Break dialog names it', async () => {
     await page.fill('#filter', 'host-57.');
     await page.click('[data-lock=pool]:has-text("host-57.") button:text-is("Break")');

@@ -42,6 +42,33 @@ async function testEnds(page) {
     });
     await leavesNothing();
   });
+  await test('Back and a reload show the next user no path of the previous one', async () => {
+    for (const leave of [() => page.click('#sign-out').then(() => page.goBack()), () => page.goBack().then(() => page.reload())]) {
+      await begin();
+      await goTo(page, '#/locks/merger');
+      await page.waitForSelector('#filter');
+      await leave();
+      await page.waitForSelector('#sign-in:visible');
+      await signIn(page, 'app', 'app');
+      await page.waitForSelector('.tree summary:has-text("app/")');
+      equal([await page.evaluate(findTraces), new URL(page.url()).hash], [null, '#/keys']);
+      await page.goForward();
+      await page.waitForSelector('#filter');
+      equal([await page.evaluate(findTraces), new URL(page.url()).hash], [null, '#/locks']);
+    }
+  });
+  await test('after a reload, the same user returns to the same key', async () => {
+    await begin();
+    await page.reload();
+    await signIn(page, 'anna', 'sesame');
+    await shows(page, 'hush');
+  });
+  await test('a user without a password is told to use a certificate', async () => {
+    asRoot('user add robot --no-password');
+    await page.reload();
+    await signIn(page, 'robot', 'guess');
+    await page.waitForSelector('#sign-in-error:has-text("needs a certificate")');
+  });
   await test('a response that arrives after the sign-out is dropped', async () => {
     await begin();
     await withHeld(page, 'pawl/maintenance/clusterstats', () => true, async () => {
@@ -136,6 +163,11 @@ async function testProxy(page, proxy) {
     await page.waitForSelector('.address:text-is("not started yet")');
     await page.waitForSelector('#unchecked', {state: 'hidden'});
     equal([[...hosts], prompts.count, await page.textContent('#sign-out')], [[proxy], 1, 'Sign out app']);
+  });
+  await test('if the proxy rejects its password, the page says so, and has no link around it', async () => {
+    await page.route('**/v3/**', route => route.fulfill({status: 401, contentType: 'text/html', body: '<h1>401</h1>'}));
+    await page.waitForSelector('.problem:has-text("A proxy has rejected its password"):not(:has(a))')
+      .finally(() => page.unrouteAll({behavior: 'wait'}));
   });
   await test('after `auth disable`, signing out leads to the views', async () => {
     asRoot('auth disable');

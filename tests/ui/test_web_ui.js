@@ -318,7 +318,7 @@ async function testWriting(page) {
     await version.locator('details').evaluate(details => { details.open = true; });
     await version.locator(`button:text-is("${button}")`).click();
   };
-  const write = async (value, lease) => (await put('édit', value, lease)).header.revision;
+  const write = async value => (await put('édit', value)).header.revision;
   await test('a revert of a deletion restores the exact bytes', async () => {
     await revert((await call('pawl/history/changes', {key})).changes[0].revision);
     await press('Revert');
@@ -335,16 +335,6 @@ async function testWriting(page) {
     await press('Revert');
     await closed();
     equal((await stored()).value, encode('a\ngood'));
-  });
-  await test('a deleted key is restored with its lease, if that still exists', async () => {
-    const {ID} = await call('lease/grant', {TTL: '600'});
-    await write('leased', ID);
-    await revert((await call('kv/deleterange', {key})).header.revision);
-    await press('Revert');
-    await closed();
-    const {lease} = await stored();
-    await call('lease/revoke', {ID});
-    equal(lease, ID);
   });
   await test('a key that has changed meanwhile is not reverted', async () => {
     await write('one');
@@ -548,13 +538,14 @@ async function testFailure(page) {
     await page.waitForSelector('.value:has-text("new")');
     await page.waitForSelector('#unchecked', {state: 'hidden'});
   });
-  await test('a lost quorum is the first problem, and makes the keys old, but not the stats', async () => {
+  await test('a lost quorum is the first problem, and makes every view old', async () => {
     killMember('n3');
     await page.waitForSelector('.problem:first-child:has-text("quorum") ~ .problem:last-child a');
     await page.waitForSelector('#unchecked:visible');
     await goTo(page, '#/cluster');
     await page.waitForSelector('.verdict.bad:has-text("No quorum")');
-    await page.waitForSelector('#unchecked', {state: 'hidden'});
+    await page.waitForSelector('.problem:last-child:has-text("No other member responds to this one")');
+    equal(await page.isVisible('#unchecked'), true);
   });
   await test('without its own member, the page knows nothing of the others, and links to them', async () => {
     killMember('n1');

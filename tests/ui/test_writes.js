@@ -2,8 +2,8 @@
 //
 // CLUSTER is a directory of scripts/cluster.bash with n1, n2 and n3, which run with --ui-write.
 'use strict';
-const {beginEdit, call, check, countIs, ctl, encode, equal, goTo, put, runTests, shows, test, texts, untilAllServe, untilTrue,
-       urlOf, whilePaused} = require('./suite.js');
+const {beginEdit, call, check, countIs, ctl, directory, encode, equal, goTo, put, restore, runTests, shows, test, texts,
+       untilAllServe, urlOf, whilePaused} = require('./suite.js');
 
 const grant = async ID => (await call('lease/grant', {TTL: '600', ID})).ID;
 const idOf = lease => BigInt(lease).toString(16).padStart(16, '0');
@@ -72,17 +72,13 @@ async function testLockKeys(page) {
 
 async function testLeases(page) {
   const [a, b, none, deleted] = [await grant(), await grant(), undefined, Symbol()];
-  const until = lease => `lease ${idOf(lease)}, and is deleted when that lease ends.`;
-  const cases = [ // the lease at first, after the later change and in the end, and what the dialog says
-    ['a permanent key stays so', none, none, none, []],
-    ['a key that was permanent loses its lease', none, b, none, [`The key loses its lease ${idOf(b)}, and becomes permanent.`]],
-    ['a deleted permanent key is permanent again', none, deleted, none, []],
-    ['a key that has become permanent stays so', a, none, none, ['The key stays permanent, although it had a lease before.']],
-    ['a key keeps its only lease', a, a, a, [`The key keeps its ${until(a)}`]],
-    ['a key keeps its newer lease', a, b, b, [`The key keeps its ${until(b)}`]],
-    ['a deleted key gets its old lease', a, deleted, a, [`The key gets back its old ${until(a)}`]],
+  const cases = [ // the lease at first and in the end, that after the later change, and what the dialog says
+    ['a permanent key stays so', none, none, []],
+    ['a key that was permanent loses its lease', none, b, [`The key loses its lease ${idOf(b)}, and becomes permanent.`]],
+    ['a deleted permanent key is permanent again', none, deleted, []],
+    ['a key keeps its only lease', a, a, [`The key keeps its lease ${idOf(a)}, and is deleted when that lease ends.`]],
   ];
-  for (const [i, [name, first, later, last, note]] of cases.entries()) {
+  for (const [i, [name, first, later, note]] of cases.entries()) {
     await testOn(page, `with Revert, Overwrite and pawlctl revert, ${name}`, async () => {
       const key = `leased${i}`, change = () => later === deleted ? remove(key) : write(key, 'bad', later);
       const good = await write(key, 'good', first);
@@ -90,11 +86,11 @@ async function testLeases(page) {
       equal(await notes(page), note);
       await press(page, 'Revert');
       await closed(page);
-      equal(await stored(key), ['good', last]);
+      equal(await stored(key), ['good', first]);
 
       await change();
       ctl(`revert ${key} --to ${good}`);
-      equal(await stored(key), ['good', last]);
+      equal(await stored(key), ['good', first]);
 
       await put(key, 'opened', first);
       await shows(page, 'opened');
@@ -105,7 +101,22 @@ async function testLeases(page) {
       equal(await notes(page), note);
       await press(page, later === deleted ? 'Create' : 'Overwrite');
       await closed(page);
-      equal(await stored(key), ['mine', last]);
+      equal(await stored(key), ['mine', first]);
+    });
+  }
+  for (const [i, [name, later]] of [['is permanent', none], ['has another lease', b], ['is deleted', deleted]].entries()) {
+    await testOn(page, `a value with a lease cannot be restored or saved once its key ${name}`, async () => {
+      const key = `ended${i}`, loss = `no longer has its lease ${idOf(a)}`;
+      await put(key, 'opened', a);
+      await beginEdit(page, key, 'mine');
+      const revision = await (later === deleted ? remove(key) : write(key, 'theirs', later));
+      await press(page, 'Save');
+      await says(page, loss);
+      equal([await notes(page), await texts(page.locator('dialog button'))], [[], ['Cancel', 'Save']]);
+      await press(page, 'Cancel');
+      const entry = await openRevision(page, key, revision);
+      await entry.locator(`.actions:has-text("${loss}")`).waitFor();
+      equal([await entry.locator('button').count(), await stored(key)], [0, later === deleted ? undefined : ['theirs', later]]);
     });
   }
   await testOn(page, 'a change of only the lease can be reverted only if the key was permanent', async () => {
@@ -120,27 +131,24 @@ async function testLeases(page) {
       equal(await (await openRevision(page, 'same', await write('same', 'value', lease))).locator('button').count(), 0);
     }
   });
-  await testOn(page, 'a key with a TTL can be reverted after its old lease has ended, but not after its deletion', async () => {
-    const putWithTtl = async value => ctl(`put ttl ${value} --ttl 1h`) && pairOf('ttl');
-    const hasEnded = ID => untilTrue('the lease ends', async () => (await call('lease/timetolive', {ID})).TTL === '-1');
-    const old = await putWithTtl('good'), {lease, mod_revision: revision} = await putWithTtl('bad');
-    await hasEnded(old.lease);
-    await beginRevert(page, 'ttl', revision);
-    await press(page, 'Revert');
-    await shows(page, 'good');
-    equal(await stored('ttl'), ['good', lease]);
-
-    await beginEdit(page, 'ttl', 'mine');
-    const deletion = await remove('ttl'), refusal = `The key’s old lease ${idOf(lease)} has ended. Nothing was written.`;
-    await hasEnded(lease);
+  await testOn(page, 'Delete promises a revert only for a permanent key', async () => {
+    for (const [lease, text] of [[none, 'You can restore the key'], [a, 'cannot be reverted']]) {
+      await put('doomed', text, lease);
+      await goTo(page, '#/keys/doomed');
+      await shows(page, text);
+      await page.click('.detail button:text-is("Delete")');
+      await page.waitForSelector(`dialog p:has-text("${text}")`);
+      await press(page, 'Cancel');
+    }
+  });
+  await testOn(page, 'an old key with a lease can be edited, and opening it writes nothing', async () => {
+    const revision = await write('old', 'value', a);
+    ctl(`compaction ${await write('other', 'value')}`);
+    await Promise.all([page.waitForResponse('**/kv/txn'), beginEdit(page, 'old', 'mine')]);
+    equal((await pairOf('old')).mod_revision, revision);
     await press(page, 'Save');
-    await press(page, 'Create');
-    await says(page, refusal);
-    await press(page, 'Cancel');
-    await beginRevert(page, 'ttl', deletion);
-    await press(page, 'Revert');
-    await says(page, refusal);
-    equal(await stored('ttl'), undefined);
+    await closed(page);
+    equal(await stored('old'), ['mine', a]);
   });
 }
 
@@ -184,6 +192,28 @@ async function testConflicts(page) {
     await page.waitForResponse('**/member/list');
     equal([await stored('deleted'), await page.isDisabled('dialog .primary')], [undefined, true]);
     await page.reload();
+  });
+  await testOn(page, 'a revert of a deletion that has been compacted says so', async () => {
+    await put('compacted', 'old');
+    await beginRevert(page, 'compacted', await remove('compacted'));
+    ctl(`compaction ${await write('other', 'value')}`);
+    await press(page, 'Revert');
+    await says(page, 'history has been compacted');
+  });
+  await testOn(page, 'a key that was changed and changed back is not said to differ', async () => {
+    await put('back', 'old');
+    await beginEdit(page, 'back', 'mine');
+    await put('back', 'theirs');
+    const revision = await write('back', 'old');
+    await press(page, 'Save');
+    await says(page, 'with the same value');
+    equal(await page.textContent('.conflict'), `It is now at revision ${revision}.`);
+  });
+  await testOn(page, 'a changed line has a mark for its trailing space', async () => {
+    await put('blank', 'host: a\nport: 1 \n');
+    const entry = await openRevision(page, 'blank', await write('blank', 'host: a \nport: 1 \n'));
+    equal([await entry.locator('.blanks').allTextContents(), await entry.locator('ins').textContent()], [[' '], '+ host: a ']);
+    check(await entry.locator('ins .blanks').isVisible());
   });
   await testOn(page, 'a change between the check and the write is a conflict', async () => {
     await put('raced', 'old');
@@ -275,6 +305,16 @@ async function testDrafts(page) {
   });
 }
 
+const testOrphan = page => testOn(page, 'Edit says at once that a restore has orphaned the key’s lease', async () => {
+  await put('orphan', 'value', await grant());
+  ctl(`snapshot save ${directory}/backup.db`);
+  restore(`${directory}/backup.db`);
+  await untilAllServe();
+  await beginEdit(page, 'orphan', 'value');
+  await says(page, 'before a recovery');
+  equal([await notes(page), await page.isDisabled('dialog .primary')], [[], true]);
+});
+
 runTests(async openPage => {
   await untilAllServe();
   const page = await openPage();
@@ -284,4 +324,5 @@ runTests(async openPage => {
   await testConflicts(page);
   await testDoubts(page);
   await testDrafts(page);
+  await testOrphan(page);
 });

@@ -22,6 +22,13 @@ const truncate = bytes => firstParts(bytes.length <= TEXT_BYTES_MAX ? bytes
 
 const drawBytes = bytes => partsOf(bytes).map(({text, isEscape}) => isEscape ? drawEscape(text) : text);
 
+// Marks the spaces and tabs at the end of a line, which would otherwise look like no change.
+function drawLine(bytes) {
+  const [blanks] = bytes.match(/(?<![ \t])[ \t]*$/);
+  return blanks === '' ? drawBytes(bytes)
+    : [...drawBytes(bytes.slice(0, -blanks.length)), h('span', {class: 'blanks', title: 'Trailing whitespace'}, blanks)];
+}
+
 const bytesToShow = (version, isFormatted) =>
   !exists(version) ? '' : isFormatted && formatJson(version.value) || version.value;
 
@@ -98,7 +105,9 @@ function drawRows(rows, unit, hasLines) {
       }
       continue;
     }
-    const text = line.replace(/\n$/, ''), shown = truncate(text), drawn = drawBytes(shown);
+    const text = line.replace(/\n$/, ''), shown = truncate(text);
+    const isLineEnd = shown === text && (endsLine || lastRows.includes(rows[i]));
+    const drawn = isLineEnd && sign !== ' ' ? drawLine(shown) : drawBytes(shown);
     bytes += shown.length;
     parts += drawn.length;
     elements.push(h({' ': 'span', '-': 'del', '+': 'ins'}[sign], numbers, `${sign} `, drawn));

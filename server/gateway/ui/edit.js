@@ -26,16 +26,15 @@ export const changeButtons = pair => mayWrite && (isLockKey(pair)
     : hint('This value cannot be edited here, because a text field would change its carriage returns or unprintable bytes.'),
   h('button', {class: 'danger', onclick: () => remove(pair)}, 'Delete')));
 
-// Returns the version that results if the newest version, `now`, goes back to `target`. As with `pawlctl revert`,
-// a key that was permanent becomes so again. Any other keeps its present lease, or gets the old one if it is deleted.
-const restored = (now, target) => ({...target, lease: target.lease !== '0' && exists(now) ? now.lease : target.lease});
-
-const mayRevert = (now, target) =>
-  mayWrite && exists(target) && !isSame(now, restored(now, target)) && !isLockKey(now) && !isLockKey(target);
+// As with `pawlctl revert`, a value that had a lease can replace the newest version, `now`, only while the key
+// still has that lease.
+const lacksLease = (now, target) => target.lease !== '0' && leaseOf(now) !== target.lease;
 
 // The button has a key, so that one with the focus never gets another meaning.
 export const revertButton = (name, now, target) =>
-  mayRevert(now, target) && actions(h('button', {key: name, onclick: () => revert(now, target)}, name));
+  mayWrite && exists(target) && !isSame(now, target) && !isLockKey(now) && !isLockKey(target) && actions(lacksLease(now, target)
+    ? hint(`Revision ${target.revision} cannot be restored, because the key no longer has its lease ${leaseIdOf(target.lease)}.`)
+    : h('button', {key: name, onclick: () => revert(now, target)}, name));
 
 // `owner` describes the client that has the lock key.
 export const breakButton = (name, lockKey, owner) => mayWrite &&
@@ -49,10 +48,23 @@ export const breakButton = (name, lockKey, owner) => mayWrite &&
 //   conflict  {base, now}: the version that the user saw, and the newest one
 const problem = (message, fields) => Object.assign(new Error(message), fields);
 
+// A key that still has its lease is rejected with LEASE_NOT_FOUND only if that lease is orphaned.
+const ORPHANED = 'The key’s lease is from before a recovery, so the key can only be deleted, or left to expire';
+
 const send = (path, message, attempt = {}) => call(path, message).catch(failure => {
-  throw failure.name === 'LEASE_NOT_FOUND' ? problem(`The key’s old lease ${leaseIdOf(attempt.lease)} has ended`, {isFinal: true})
+  throw failure.name === 'LEASE_NOT_FOUND' ? problem(ORPHANED, {isFinal: true})
     : failure.outcome === 'not-applied' ? failure : problem(failure.message, {attempt});
 });
+
+// No read tells whether a lease is orphaned, so this sends a put that cannot be applied: if its lease is
+// accepted, the read of a future revision fails the transaction. A recovery compacts the history, so a newer key
+// needs no such request.
+async function isOrphaned({key, lease, revision}) {
+  const success = [{request_put: {key: btoa(key), ignore_value: true, ignore_lease: true}},
+                   {request_range: {key: btoa(key), revision: String(2n ** 62n)}}];
+  return lease !== '0' && revision <= (await changes(key, 0, 1)).compacted &&
+    call('kv/txn', {success}).catch(failure => failure.name === 'LEASE_NOT_FOUND');
+}
 
 const newestOf = async key => (await changes(key, 0, 1)).list[0] ?? {key, deleted: true};
 
@@ -65,10 +77,10 @@ async function write(base, wanted, doubts) {
   const key = btoa(base.key);
   let now = await newestOf(base.key);
   if (isSame(now, base) && now.revision === (base.revision ?? now.revision)) {
-    const lease = exists(now) && now.lease === wanted.lease ? {ignore_lease: true} : {lease: wanted.lease};
     const transaction = {
       compare: [{key, target: 'MOD', result: 'EQUAL', mod_revision: String(exists(now) ? now.revision : 0)}],
-      success: [exists(wanted) ? {request_put: {key, value: btoa(wanted.value), ...lease}} : {request_delete_range: {key}}],
+      success: [exists(wanted) ? {request_put: {key, value: btoa(wanted.value), ignore_lease: wanted.lease !== '0'}}
+        : {request_delete_range: {key}}],
     };
     const isNeeded = !isSame(now, wanted) || doubts.length > 0; // a write makes a late attempt fail
     if (!isNeeded || (await send('kv/txn', transaction, {...wanted, key})).succeeded) {
@@ -77,7 +89,9 @@ async function write(base, wanted, doubts) {
     now = await newestOf(base.key);
   }
   if (!isSame(now, wanted) || !doubts.some(attempt => attempt.key === key && isSame(attempt, wanted))) {
-    throw problem('The key has changed since you opened it', {isFinal: true, conflict: {base, now}});
+    const what = !exists(base) && !now.revision ? 'key’s history has been compacted'
+      : exists(now) && isSame(now, base) ? 'key has been written again, with the same value,' : 'key has changed';
+    throw problem(`The ${what} since you opened it`, {isFinal: true, conflict: {base, now}});
   }
 }
 
@@ -104,16 +118,19 @@ export function dismissDialog() {
 }
 
 const drawConflict = ({base, now}) => h('div', {key: now.revision, class: 'conflict'}, exists(now)
-  ? [h('strong', {}, `What has changed, up to revision ${now.revision}${now.user ? ` by ${now.user}` : ''}:`), drawDifference(base, now)]
+  ? [h('strong', {}, isSame(base, now) ? 'It is now at' : 'What has changed, up to',
+       ` revision ${now.revision}${now.user ? ` by ${now.user}` : ''}${isSame(base, now) ? '.' : ':'}`),
+     !isSame(base, now) && drawDifference(base, now)]
   : h('strong', {}, now.revision ? `The key was deleted${exists(base) ? '' : ' again'} at revision ${now.revision}.` : 'The key does not exist.'));
 
 // After an error the dialog stays open, with what was typed. submit(doubts, button) gets the earlier
-// attempts whose outcome is unknown.
+// attempts whose outcome is unknown. Returns a function that disables the action, and shows the reason.
 function ask(title, content, action, submit) {
   const error = h('p', {class: 'failure', role: 'alert'}), conflict = h('div'), doubts = [];
   const button = h('button', {class: ['Delete', 'Break'].includes(action) ? 'primary danger' : 'primary', disabled: true}, action);
   const cancel = h('button', {type: 'button', class: 'cancel', onclick: removeDialog}, 'Cancel');
-  const enableSoon = () => setTimeout(() => { button.disabled = false; }, DOUBLE_CLICK_MS);
+  let isRefused = false;
+  const enableSoon = () => setTimeout(() => { button.disabled = isRefused; }, DOUBLE_CLICK_MS);
   const showFailure = failure => {
     error.textContent = `${failure.message}. ` + (failure.attempt ? 'The write may have been applied, or may still be applied later.'
       : doubts.length > 0 ? 'Your earlier attempt may have been applied.' : 'Nothing was written.');
@@ -148,6 +165,10 @@ function ask(title, content, action, submit) {
   document.body.append(dialog);
   dialog.showModal();
   enableSoon();
+  return reason => {
+    isRefused = button.disabled = true;
+    error.textContent = `${reason}.`;
+  };
 }
 
 // ---- the dialogs -----------------------------------------------------------
@@ -155,14 +176,10 @@ function ask(title, content, action, submit) {
 const valueField = text => h('textarea', {rows: 10, spellcheck: 'false'}, text);
 const valueLabel = field => h('label', {}, h('span', {}, 'Value ', hint('(line breaks are stored as LF)')), field);
 
-// Says what restored() does to the lease, unless neither version has one.
-function drawLease(now, target) {
-  const {lease} = restored(now, target);
-  const text = lease !== '0' ? `${exists(now) ? 'keeps its' : 'gets back its old'} lease ${leaseIdOf(lease)}, and is deleted when that lease ends`
-    : leaseOf(now) !== '0' ? `loses its lease ${leaseIdOf(now.lease)}, and becomes permanent`
-      : target.lease !== '0' && 'stays permanent, although it had a lease before';
-  return text && h('p', {class: 'note warn'}, `The key ${text}.`);
-}
+// Says what happens to the lease if `target` replaces `now`, unless the key has none.
+const drawLease = (now, target) => leaseOf(now) !== '0' && h('p', {class: 'note warn'}, target.lease !== '0'
+  ? `The key keeps its lease ${leaseIdOf(now.lease)}, and is deleted when that lease ends.`
+  : `The key loses its lease ${leaseIdOf(now.lease)}, and becomes permanent.`);
 
 function create() {
   const name = h('input', {required: true, spellcheck: 'false'}), value = valueField('');
@@ -179,37 +196,48 @@ function create() {
 function edit(pair) {
   const value = valueField(plainTextOf(pair.value)), note = h('div', {}, drawLease(pair, pair));
   let base = pair;
-  ask(`Edit ${textOf(pair.key)}`, [valueLabel(value), note], 'Save', (doubts, button) =>
-    write(base, {...restored(base, pair), value: bytesOf(value.value)}, doubts).catch(failure => {
-      if (!failure.conflict || isLockKey(failure.conflict.now)) {
+  const refuse = ask(`Edit ${textOf(pair.key)}`, [valueLabel(value), note], 'Save', (doubts, button) =>
+    write(base, {...pair, value: bytesOf(value.value)}, doubts).catch(failure => {
+      const {conflict} = failure;
+      if (!conflict || isLockKey(conflict.now)) {
         throw failure;
       }
-      const message = base === pair ? failure.message : 'The key has changed again';
-      base = failure.conflict.now;
+      if (lacksLease(conflict.now, pair)) {
+        update(note);
+        throw problem(`The key has changed, and no longer has its lease ${leaseIdOf(pair.lease)}`, {isFinal: true, conflict});
+      }
+      const message = base === pair || !conflict.now.revision ? failure.message : 'The key has changed again';
+      base = conflict.now;
       update(note, drawLease(base, pair));
       button.textContent = exists(base) ? 'Overwrite' : 'Create';
-      throw problem(message, {conflict: failure.conflict});
+      throw problem(message, {conflict});
     }));
+  isOrphaned(pair).then(result => {
+    if (result === true) {
+      update(note);
+      refuse(ORPHANED);
+    }
+  }, () => {}); // Save reports a member that fails
 }
 
 function revert(now, target) {
   const about = h('p', {}, `This restores the value from revision ${target.revision}, as a new revision.`);
   ask(`Revert ${textOf(target.key)}?`, [about, drawDifference(now, target), drawLease(now, target)],
-      'Revert', doubts => write(now, restored(now, target), doubts));
+      'Revert', doubts => write(now, target, doubts));
 }
 
 function remove(pair) {
-  const limit = pair.lease === '0' ? '' : `, or lease ${leaseIdOf(pair.lease)} ends. The lease of a put with a TTL ends with its key`;
-  ask(`Delete ${textOf(pair.key)}?`, h('p', {}, `You can restore the key from its history until that history is compacted${limit}.`),
-      'Delete', doubts => write(pair, {deleted: true}, doubts));
+  const about = pair.lease === '0' ? 'You can restore the key from its history until that history is compacted.'
+    : 'The key has a lease, so its deletion cannot be reverted.';
+  ask(`Delete ${textOf(pair.key)}?`, h('p', {}, about), 'Delete', doubts => write(pair, {deleted: true}, doubts));
 }
 
 // The request has the holder's token, so a client that has acquired the lock meanwhile keeps it.
 function breakLock(name, {key, token}, owner) {
   const reason = h('input', {required: true});
   ask(`Break ${name}?`, [
-    h('p', {}, 'The holder ', h('strong', {}, owner), ` (token ${token}) loses the lock immediately and is told the reason. ` +
-      'It may keep running until it notices.'),
+    h('p', {}, 'The holder ', h('strong', {}, owner), ` (token ${token}) loses the lock immediately. ` +
+      'It may keep running until it notices. The reason is sent to it only if it is connected.'),
     h('label', {}, 'Reason', reason),
   ], 'Break', async () => {
     if (!(await send('pawl/lock/break', {key, token, reason: reason.value})).released) {

@@ -8,13 +8,17 @@ import {clientUrls} from './flags.js';
 import {isChecked} from './poll.js';
 import {count} from './text.js';
 
-// Returns links to the current view on the other members, or false if there are none.
+// Returns links to the current view on the other members, or false if there are none. It leaves out the members
+// that do not respond, unless that is all of them: the page's member may be the one that is cut off.
 export function drawOtherPages() {
   const {members, reporter} = cluster; // the sign-in form has no member list
-  const urls = (members.length > 0 ? members.filter(({ID}) => ID !== reporter).flatMap(m => m.clientURLs ?? []) : clientUrls)
+  const others = members.filter(({ID}) => ID !== reporter), responding = others.filter(({failure}) => !failure);
+  const isAlone = others.length > 0 && responding.length === 0;
+  const urls = (members.length > 0 ? (isAlone ? others : responding).flatMap(m => m.clientURLs ?? []) : clientUrls)
     .filter(url => /^https?:/i.test(url) && url !== location.origin);
-  return urls.length > 0 &&
-    ['To use another member, open ', urls.map((url, i) => [i > 0 && ' or ', h('a', {href: `${url}/ui/${location.hash}`}, url)]), '.'];
+  return urls.length > 0 && [
+    isAlone ? 'No other member responds to this one. If they are running, and only cut off from it, open ' : 'To use another member, open ',
+    urls.map((url, i) => [i > 0 && ' or ', h('a', {href: `${url}/ui/${location.hash}`}, url)]), '.'];
 }
 
 // Returns the reason why the page cannot read from its member, as a problem, or undefined.
@@ -25,6 +29,9 @@ function findOwnProblem() {
     return problem(`${failure.lacksQuorum ? '' : 'Your login cannot be renewed: '}${failure.message}`,
       'This page can show no more until the member accepts your login. Before you change anything, ' +
       'run \'pawlctl doctor\' with the endpoints of all members.');
+  }
+  if (failure?.message === 'HTTP status 401') { // pawld's own errors have a message
+    return {title: 'A proxy has rejected its password', advice: 'Reload the page to enter it again.', serious: true};
   }
   if (failure?.code === 12) {
     return problem('This address serves only health checks and metrics', 'Open a member’s client URL instead.');
@@ -43,7 +50,7 @@ const CONNECTING = ['unknown', 'Connecting…', 'Connecting…'];
 
 // Returns {level, word, title, problems, isOld}. `level` is a class of style.css, and `word` is the
 // short form of `title`. isOld says that the view may not be current.
-export function findHealth(showsStats) {
+export function findHealth() {
   const {members, statsFailure} = cluster, own = findOwnProblem();
   const reported = cluster.problems.filter(({severity}) => severity === 'ERROR' || severity === 'WARNING')
     .map(({title, advice, severity}) => ({title, advice, serious: severity === 'ERROR'}));
@@ -58,8 +65,7 @@ export function findHealth(showsStats) {
                 : !leader() ? ['warn', 'No leader', 'The cluster has no leader']
                   : reported.length > 0 ? ['warn', warnings, `The cluster is available, with ${warnings}`]
                     : ['good', 'Healthy', 'The cluster is healthy'];
-  const isServed = !own || showsStats && lacksQuorum() && !statsFailure; // stats need no quorum
-  return {level, word, title, problems, isOld: !isChecked() || !isServed};
+  return {level, word, title, problems, isOld: !isChecked() || own !== undefined};
 }
 
 // With a problem, such as a broken link, the number of members does not show how many failures the

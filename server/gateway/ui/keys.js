@@ -273,7 +273,7 @@ function showSearch(element, text, selection, signal) {
   const drawResult = ({keys, more, total, start}) => [
     h('p', {role: 'status', class: 'hint'},
       more ? `The first ${number(keys.length)} matches:` : `${count(keys.length, 'match', 'matches')} in ${count(total, 'key')}`),
-    h('p', {class: 'hint'}, 'Searched ', timeAgo(start)),
+    h('p', {class: 'hint'}, 'Searched ', timeAgo(start), keys.length === 0 && '. Only names are searched, not values.'),
     h('ul', {}, keys.map((key, i) => h('li', {key}, link(key, drawName(key), selection.key, i)))),
     more && h('button', {onclick: () => {
       limit = 2 * keys.length;

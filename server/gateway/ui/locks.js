@@ -5,7 +5,7 @@ import {drawName, h, hint, timeAgo} from './dom.js';
 import {breakButton} from './edit.js';
 import {call} from './login.js';
 import {drawRow, showList} from './table.js';
-import {bytesOf, count, endOf, idOf, leaseIdOf, matcher, number, pathOf, seconds, textOf} from './text.js';
+import {bytesOf, count, endOf, hasId, idOf, leaseIdOf, matcher, number, pathOf, seconds, textOf} from './text.js';
 
 const LOCKS_MAX = 2000, QUEUES_SEARCHED_MAX = 100, QUEUE_KEYS_SEARCHED_MAX = 1000;
 const LOCK_KEYS_SHOWN = 50, KEYS_SHOWN = 10; // until the user asks for more
@@ -31,9 +31,16 @@ const readQueue = async (name, limit) => (await call('pawl/lock/inspect', {name,
 const idsOfLease = ID => [leaseIdOf(ID), idOf(ID), ID];
 const idsOf = ({key, lease}) => [textOf(atob(key)), ...idsOfLease(lease)];
 
-// Returns true if the filter names this client, and not only a part of it, as worker-1 is of worker-10.
-const isNamed = (lockKey, filter) => idsOf(lockKey).includes(filter) ||
-  clientOf(lockKey).toLowerCase().split(filter.toLowerCase()).slice(1).some(rest => !/^\w/.test(rest));
+// Returns how well the filter matches a client. It names the client if it is the whole owner or an ID, or one of
+// the owner's words, as in "ann@api-1, pid 7". The filter api-1 is only a part of api-10 and api-1-canary.
+const [NONE, PART, WORD, WHOLE] = [0, 1, 2, 3];
+function rankOf(lockKey, filter) {
+  const client = clientOf(lockKey).toLowerCase(), wanted = filter.toLowerCase();
+  const spaced = text => ` ${text.replace(/[\s,@]+/g, ' ')} `;
+  return [client, ...idsOf(lockKey)].some(name => name.toLowerCase() === wanted) ? WHOLE
+    : spaced(client).includes(spaced(wanted)) ? WORD
+      : matcher(filter)(client) || hasId(idsOf(lockKey), filter) ? PART : NONE;
+}
 
 // One request returns all rows of the table, with the oldest holder of each lock. If the filter
 // matches a later holder better, the row shows that one instead.
@@ -46,10 +53,12 @@ async function readLocks(filter) {
   const items = locks.map(({name: id = '', holder, holders, waiters = 0}, place) =>
     ({id, place, name: textOf(atob(id)), holder, holders: Number(holders), waiters: Number(waiters)}));
   const matches = matcher(filter), sizeOf = lock => lock.holders + lock.waiters;
-  const queues = items.filter(lock => sizeOf(lock) > 1 && !matches(lock.name) && !isNamed(lock.holder, filter));
+  const queues = items.filter(lock => sizeOf(lock) > 1 && !matches(lock.name));
   await readEach(queues.slice(0, QUEUES_SEARCHED_MAX), async lock => {
     const queue = await readQueue(lock.id, QUEUE_KEYS_SEARCHED_MAX);
-    lock.found = queue.find(lockKey => isNamed(lockKey, filter)) ?? queue.find(lockKey => matches(clientOf(lockKey)));
+    const ranks = queue.map(lockKey => rankOf(lockKey, filter)), best = Math.max(NONE, ...ranks);
+    lock.found = best > NONE ? queue[ranks.indexOf(best)] : undefined;
+    lock.isNamed = best > PART && ranks.indexOf(best) === ranks.lastIndexOf(best);
     lock.holder = lock.found?.holds ? lock.found : lock.holder;
   });
   const hasMoreQueues = queues.length > QUEUES_SEARCHED_MAX || queues.some(lock => sizeOf(lock) > QUEUE_KEYS_SEARCHED_MAX);
@@ -98,9 +107,9 @@ const LOCK_COLUMNS = [
    cell: ({holder}) => sinceOf(holder)},
   {name: 'Waiting', isNumber: true, order: (a, b) => b.waiters - a.waiters,
    cell: ({waiters}) => h('span', {class: waiters > 0 ? 'badge warn waiters' : 'hint waiters'}, number(waiters))},
-  // With several holders, each has its button in the details.
-  {name: '', isNumber: true, cell: ({name, holder, holders, found}) =>
-    (holders === 1 || holder === found) && breakButton(name, holder, clientOf(holder))},
+  // The button must not be mistaken for that of another client. The details have one for each of several holders.
+  {name: '', isNumber: true, cell: ({name, holder, holders, found = holder, isNamed}) =>
+    holder === found && (holders === 1 || isNamed) && breakButton(name, holder, clientOf(holder))},
 ];
 
 function drawQueue({id, name, holder, holders, waiters, lockKeys, limit, lease, state}) {

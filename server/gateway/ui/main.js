@@ -4,6 +4,7 @@ import {showGuards, showUsers} from './access.js';
 import {cluster, clusterView, forgetCluster, readCluster} from './cluster.js';
 import {update, updateTimes} from './dom.js';
 import {dismissDialog, removeDialog} from './edit.js';
+import {certificateUser} from './flags.js';
 import {drawHealth, drawOtherPages, findHealth} from './health.js';
 import {forgetKeys, showKeys} from './keys.js';
 import {showLeases, showLocks} from './locks.js';
@@ -39,9 +40,17 @@ function setTitle(...parts) {
   document.title = [...parts, `pawl at ${location.host}`].filter(Boolean).join(' – ');
 }
 
+// The path names a key or a lock, which the next user may not be allowed to know. Back and a reload return to
+// older paths, so drawCluster() also marks each entry of the browser's history with its user.
+const dropPath = (name = current.name) => history.replaceState(null, '', `#/${name}`);
+
 function route() {
-  const [, wanted = 'cluster', path = ''] = location.hash.match(/^#\/(\w+)\/?(.*)$/s) ?? [];
+  const [, wanted = 'cluster', rest = ''] = location.hash.match(/^#\/(\w+)\/?(.*)$/s) ?? [];
   const name = Object.hasOwn(views, wanted) ? wanted : 'cluster';
+  const isForeign = user !== undefined && (history.state?.user ?? user) !== user, path = isForeign ? '' : rest;
+  if (isForeign) {
+    dropPath(name);
+  }
   for (const link of document.querySelectorAll('nav a')) {
     if (link.hash === `#/${name}`) {
       link.setAttribute('aria-current', 'page');
@@ -78,7 +87,10 @@ function drawCluster() {
   if (!current) {
     return;
   }
-  const isOverview = current.name === 'cluster', found = findHealth(isOverview);
+  if (isSignedIn() && history.state === null) {
+    history.replaceState({user}, '');
+  }
+  const isOverview = current.name === 'cluster', found = findHealth();
   summary.className = `badge ${found.level}`;
   update(summary, found.word);
   update(health, drawHealth(found, isOverview));
@@ -112,7 +124,7 @@ function showViews() {
 }
 
 // Every login ends here.
-function showForm(why, mayCancel = false) {
+function showForm(why, mayCancel = hasPassword() && Boolean(certificateUser)) {
   signOut();
   clear();
   reason.textContent = `${why} Your permissions determine what you can see.`;
@@ -128,9 +140,6 @@ function setWaiting(isWaiting) {
   submit.textContent = isWaiting ? 'Signing in…' : 'Sign in';
 }
 
-// The path names a key or a lock, which the next user may not be allowed to know.
-const dropPath = () => history.replaceState(null, '', `#/${current.name}`);
-
 form.onsubmit = async event => {
   event.preventDefault();
   error.replaceChildren();
@@ -138,7 +147,9 @@ form.onsubmit = async event => {
   const failure = await signIn(form.elements.name.value, form.elements.password.value).catch(failure => failure);
   setWaiting(false);
   if (failure && failure.name !== 'AUTH_NOT_ENABLED') {
-    update(error, failure.name === 'AUTH_FAILED' ? 'The user name or the password is wrong.' : [`${failure.message}. `, drawOtherPages()]);
+    update(error, failure.name === 'AUTH_FAILED' ? 'The user name or the password is wrong.'
+      : failure.name === 'NO_PASSWORD_USER' ? 'This user has no password, and needs a certificate.'
+        : [`${failure.message}. `, drawOtherPages()]);
   } else {
     showViews();
   }
@@ -151,11 +162,11 @@ cancel.onclick = () => {
 
 // The user of a certificate cannot sign out, but can sign in with a password, which has precedence.
 userButton.onclick = async () => {
+  dropPath();
   if (!hasPassword()) {
     showForm(`Your certificate names the user ${user}.`, true);
     return;
   }
-  dropPath();
   showForm('You have signed out of this tab.');
   if (await needsNoPassword()) {
     showViews();

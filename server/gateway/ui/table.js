@@ -3,7 +3,7 @@
 import {readEach} from './api.js';
 import {h, update} from './dom.js';
 import {refresh, repeat} from './poll.js';
-import {bytesOf, count, keyOf, matcher, number, pathOf, plainTextOf, textOf} from './text.js';
+import {bytesOf, count, hasId, keyOf, matcher, number, pathOf, plainTextOf, textOf} from './text.js';
 
 const PAGE_ROWS = 50;
 
@@ -27,7 +27,7 @@ export const drawTable = (columns, rows, sorted, sort) => h('table', {},
 //   columns        see drawRow(); the first one gives the first order; a cell gets its item plus `state`
 //   read(filter)   returns {items, note, empty, isPartial}; `note` is shown above the table, and `empty`
 //                  in its place if there are no items; isPartial says that the filter may miss something;
-//                  an item has an `id`, a `text` for the filter, and optional `ids` that it must match exactly
+//                  an item has an `id`, a `text` for the filter, and optional `ids` for hasId()
 //   readRow(item, state)   optional: completes an item that is on the screen
 //   rows(item)     optional: returns the rows of an item, which has `state`
 //   periodMs       optional: the time between two reads
@@ -78,7 +78,7 @@ export function showList(view, path, signal, list) {
   // Returns the items that match the filter, and those of them that are on the current page.
   function select(items) {
     const filter = state.filter.trim(), matches = matcher(filter);
-    const found = items.filter(({text, ids}) => matches(text) || ids?.includes(filter)).sort(sorted?.order ?? (() => 0));
+    const found = items.filter(({text, ids = []}) => matches(text) || hasId(ids, filter)).sort(sorted?.order ?? (() => 0));
     const last = Math.ceil(found.length / PAGE_ROWS) - 1;
     page = Math.max(Math.min(page, last), 0);
     return {found, last, shown: found.slice(page * PAGE_ROWS, (page + 1) * PAGE_ROWS)};
@@ -108,7 +108,7 @@ export function showList(view, path, signal, list) {
 
   const oninput = event => {
     state.filter = event.target.value;
-    history.replaceState(null, '', `#/${noun}s/${pathOf(bytesOf(state.filter))}`);
+    history.replaceState(history.state, '', `#/${noun}s/${pathOf(bytesOf(state.filter))}`);
     turnTo(0);
   };
   const draw = () => signal.aborted || update(view,

@@ -48,6 +48,9 @@ export function matcher(filter) {
   return text => forms.some(form => text.toLowerCase().includes(form));
 }
 
+// Returns true if the filter is one of the IDs, or a part of one that is too long to match by chance.
+export const hasId = (ids, filter) => filter.length >= 8 ? ids.some(matcher(filter)) : ids.includes(filter);
+
 // Returns undefined unless all bytes are printable.
 export const plainTextOf = bytes => bytes.replace(PRINTABLE, '') === '' ? decode(bytes) : undefined;
 
