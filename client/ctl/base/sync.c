@@ -103,9 +103,11 @@ static bool has_lease(const struct pawl_kv *kv)
     return kv != nullptr && kv->lease != 0;
 }
 
+/* Returns false if either is NULL. */
 static bool has_same_value(const struct pawl_kv *a, const struct pawl_kv *b)
 {
-    return slice_equal(slice_from(a->value), slice_from(b->value));
+    return a != nullptr && b != nullptr &&
+           slice_equal(slice_from(a->value), slice_from(b->value));
 }
 
 /* A key differs in its value, or in whether it has a lease. Another lease is a
@@ -272,7 +274,8 @@ static const char *find_refusal(struct plan *plan, const struct pawl_kv *now,
         return "the key belongs to a lock or an election; use 'pawlctl "
                "lock-break' to release it";
     }
-    if (has_lease(wanted) && (now == nullptr || now->lease != wanted->lease)) {
+    if (wanted != nullptr && wanted->lease != 0 &&
+        (now == nullptr || now->lease != wanted->lease)) {
         return arena_printf(
             &plan->arena,
             "the key had a lease that it no longer has; read the old value "
