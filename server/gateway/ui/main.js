@@ -4,7 +4,6 @@ import {showGuards, showUsers} from './access.js';
 import {cluster, clusterView, forgetCluster, readCluster} from './cluster.js';
 import {update, updateTimes} from './dom.js';
 import {dismissDialog, removeDialog} from './edit.js';
-import {certificateUser} from './flags.js';
 import {drawHealth, drawOtherPages, findHealth} from './health.js';
 import {forgetKeys, showKeys} from './keys.js';
 import {showLeases, showLocks} from './locks.js';
@@ -124,7 +123,7 @@ function showViews() {
 }
 
 // Every login ends here.
-function showForm(why, mayCancel = hasPassword() && Boolean(certificateUser)) {
+function showForm(why, mayCancel = false) {
   signOut();
   clear();
   reason.textContent = `${why} Your permissions determine what you can see.`;
