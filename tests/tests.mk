@@ -553,10 +553,13 @@ check-findings: ## replay the regression seeds in tests/findings.txt
 check-mutants: ## check that the tests detect each mutant; MUTANT=A01 selects one
 	@MUTANT="$(MUTANT)" SAMPLE="$(SAMPLE)" scripts/check-mutants
 
-mutation-score: ## list the mechanical changes that no unit test detects; SINCE=main, FILES or GROUP select the code; COUNT=100 SEED=1 draws a sample
-	@tests/mutation/run --group $(GROUP) --files $(FILES) $(addprefix --since=,$(SINCE)) \
+mutation-score: ## list the mechanical changes that no unit test detects; SINCE=main, FILES or GROUP select the code, and DIR the tests; COUNT=100 SEED=1 draws a sample
+	@tests/mutation/run --group $(GROUP) --files $(FILES) --tests $(ONLY) $(addprefix --since=,$(SINCE)) \
 		$(addprefix --count=,$(COUNT)) $(addprefix --seed=,$(SEED)) \
 		$(addprefix --jobs=,$(JOBS)) $(if $(UNREACHED),--unreached)
+
+check-mutation-tool: ## test the tool behind mutation-score, and compile the mutants of every file
+	@tests/mutation/run --check $(addprefix --jobs=,$(JOBS))
 
 hazards: ## list the known bugs of replicated stores, with the tests and mutants that cover each
 	@scripts/hazards
@@ -584,5 +587,5 @@ bench-chart: $(B)/pawld build/bench/canary $(if $(ETCD),,$(ETCD_3_7)) ## measure
 	coverage e2e-programs fuzz fuzz-containers fuzz-hostile fuzz-parsers hazards screenshot replay-fuzz \
 	check-etcdctl check-findings check-floods check-musl fuzz-hostile-asan fuzz-unauthenticated search \
 	check-etcd-e2e check-robustness \
-	check-previous mutation-score test-programs unit-programs build-search-unauthenticated \
+	check-previous check-mutation-tool mutation-score test-programs unit-programs build-search-unauthenticated \
 	$(addprefix build-search-,containers differential hostile hostile-asan parsers robustness sim stress)

@@ -141,5 +141,7 @@ def instrument(file, source, mutants):
     """Return the new bytes of a source file, and append its mutants to the list."""
     # The parser would take the body of such a type for a function's. Only warnings depend on it.
     source = re.sub(rb"\b(enum|struct) \[\[nodiscard\]\]", rb"\1", source)
+    # It would take `STACK_OF(X509) *p` for a multiplication, so OpenSSL's macro is expanded here.
+    source = re.sub(rb"\bSTACK_OF\((\w+)\)", rb"struct stack_st_\1", source)
     code = Rewriter(file, source, mutants).rewrite(PARSER.parse(source).root_node, False)
     return f'#include "tests/mutation/switch.h"\n#line 1\n{code}'.encode()

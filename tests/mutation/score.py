@@ -83,11 +83,11 @@ def copy_tree(files_to_mutate):
     return mutants, digest(product)
 
 
-def build(cases):
-    programs = sorted({f"{BUILD}/{case.program}" for case in cases})
-    make = ["make", "-C", TREE, f"-j{os.cpu_count()}", "LTO=", f"CFLAGS={CFLAGS}", *programs]
+def build(targets, jobs):
+    n_jobs = min(jobs, os.cpu_count())
+    make = ["make", "-C", TREE, f"-j{n_jobs}", "LTO=", f"CFLAGS={CFLAGS}", *targets]
     log = WORK / "build.log"
-    print(f"building {len(programs)} test programs in {TREE}; see {log}", file=sys.stderr)
+    print(f"building in {TREE}; see {log}", file=sys.stderr)
     # The variables of an outer make, such as B, must not apply to this build.
     variables = {name: value for name, value in os.environ.items() if name != "MAKEFLAGS"}
     with log.open("w") as output:
@@ -119,12 +119,14 @@ def parse_arguments(groups):
     parser.add_argument("--group", nargs="*", default=[], choices=[*groups, "all"])
     parser.add_argument("--files", nargs="*", default=[], type=os.path.relpath)
     parser.add_argument("--since", metavar="COMMIT", help="only lines that have changed since")
+    parser.add_argument("--tests", nargs="*", metavar="DIR", help="folders of tests/ to run")
+    parser.add_argument("--check", action="store_true", help="only compile all mutants")
     parser.add_argument("--count", type=int, help="the size of a random sample of each group")
     parser.add_argument("--seed", type=int, help="selects the sample")
     parser.add_argument("--unreached", action="store_true", help="only list unreached mutants")
     parser.add_argument("--jobs", type=int, default=2 * os.cpu_count())
     options = parser.parse_args()
-    if not (options.group or options.files or options.since):
+    if not (options.group or options.files or options.since or options.check):
         parser.error(f"set SINCE=COMMIT, FILES, or GROUP to all or some of: {' '.join(groups)}")
     if options.count is not None and options.seed is None:
         parser.error("COUNT needs a SEED, so that the same command draws the same sample")
@@ -159,9 +161,20 @@ def print_report(samples, verdicts, reached):
         print("\nrun the same command again to try the undecided mutants again")
 
 
+def check_instrumenter(jobs: int) -> None:
+    """Exit with the compiler's errors if some file of the product is invalid once instrumented."""
+    files = {str(path) for folder in PRODUCT for path in Path(folder).rglob("*.c")}
+    mutants, _ = copy_tree(files)
+    build(["check-syntax"], jobs)
+    print(f"{len(mutants)} mutants of {len(files)} files compile")
+
+
 def main():
     groups = read_groups()
     options = parse_arguments(groups)
+    if options.check:
+        check_instrumenter(options.jobs)
+        return
     changed = changed_lines(options.since) if options.since else None
     selection = {name: groups[name] for name in groups if {name, "all"} & set(options.group)}
     if options.files or not selection:
@@ -180,8 +193,10 @@ def main():
         for name, members in selection.items()
     }
     folders = {"raft", "server", "sim"} | {file.split("/")[0] for file in files}
-    cases = find_cases(TREE, sorted(folders))
-    build(cases)
+    cases = find_cases(TREE, options.tests or sorted(folders))
+    if not cases:
+        sys.exit(f"mutation-score: tests/ has no unit tests in {' '.join(options.tests)}")
+    build(sorted({f"{BUILD}/{case.program}" for case in cases}), options.jobs)
 
     runner = Runner(TREE, WORK / "results" / product)
     recorded = run_all("recording tests", runner, runner.record, cases, options.jobs)

@@ -54,6 +54,10 @@ class InstrumentTest(unittest.TestCase):
             [[nodiscard]] enum status f() { g(); return OK; }"""
         self.assertEqual(changes_in(source), ["delete: g();"])
 
+    def test_declaration_of_an_openssl_stack_is_not_taken_for_a_statement(self):
+        source = "void f() { STACK_OF(X509) *named = g(); h(named); }"
+        self.assertEqual(changes_in(source), ["delete: h(named);"])
+
     def test_null_pointers_empty_initialisers_and_checked_sums_are_mutated(self):
         source = "void f() { if (ckd_add(&n, a, b)) { *p = (struct s){}; p = nullptr; } }"
         self.assertEqual(
