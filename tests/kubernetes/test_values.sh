@@ -28,6 +28,9 @@ replicaCount=5                              replicaCount
 replicas=0                                  replicas
 users.app.raed={/a}                         raed
 users.root.read={/a}                        must not list root
+removedUsers={root}                         must not list root
+removedUsers={app:read:/}                   removedUsers
+users.app.read={/a},removedUsers={app}      app is in both
 users.app.read={/a},tls.enabled=false       requires tls.enabled
 metrics.rules=true                          requires metrics.podMonitor
 restore.file=a.db                           requires restore.claim
@@ -43,6 +46,16 @@ render
 check "rendered manifests ask for no cluster" objects Job 'map(.metadata.name) == ["pawl-scale"]'
 check "it has no claim that a tool could prune" objects PersistentVolumeClaim '. == []'
 check "it has no NetworkPolicy" objects NetworkPolicy '. == []'
+
+render --set 'removedUsers={a,b,a}'
+removal='.[] | select(.metadata.name == "pawl-remove-users")'
+check "users are deleted after an upgrade or a sync, and at no other time" prints_exactly 'post-upgrade PostSync' \
+    objects Job "$removal"'.metadata.annotations | [."helm.sh/hook", ."argocd.argoproj.io/hook"] | join(" ")'
+check "a user that is listed twice is deleted once" \
+    prints_exactly 'user provision a b, user delete a, user delete b' \
+    objects Job "$removal"'.spec.template.spec
+        | .initContainers + .containers | map(.args | join(" ")) | join(", ")'
+check "the values of an older chart, which lack removedUsers, are accepted" render --set removedUsers=null
 
 # selected FILTER prints what these selectors of the NetworkPolicy match: the components of the
 # rendered pods, a pod of another release ("other"), and namespaces.

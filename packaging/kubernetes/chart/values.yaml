@@ -48,11 +48,14 @@ tls:
 
 # RBAC users. Each one gets a client certificate in the Secret pawl-user-NAME, and permissions
 # on key prefixes. Adding the first user enables authentication. Each upgrade gives a listed
-# user's role exactly these permissions, and deletes a user that was removed from this list.
+# user's role exactly these permissions.
 users: {}
 #  shop:
 #    readwrite: [/shop/]
 #    read: [/common/]
+# The names of the users that each upgrade deletes. A user that leaves `users` must be listed
+# here, or the upgrade is rejected.
+removedUsers: []
 
 backup:
   # The name of an existing PersistentVolumeClaim. If it is set, a CronJob saves backups there.

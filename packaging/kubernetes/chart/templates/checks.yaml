@@ -7,8 +7,23 @@
 {{- if and .Values.users (not .Values.tls.enabled) }}
 {{- fail "users requires tls.enabled, because a user is identified by its certificate" }}
 {{- end }}
-{{- if hasKey .Values.users "root" }}
-{{- fail "users must not list root: that user always exists, and has all permissions" }}
+{{- /* With --reuse-values, a release of an older chart has no removedUsers. */}}
+{{- $removed := .Values.removedUsers | default list }}
+{{- $listed := concat (keys (.Values.users | default dict)) $removed }}
+{{- if has "root" $listed }}
+{{- fail "users and removedUsers must not list root: that user always exists, and has all permissions" }}
+{{- end }}
+{{- range $removed }}
+{{- if hasKey $.Values.users . }}
+{{- fail (printf "the user %s is in both users and removedUsers. To delete it, upgrade with --reset-then-reuse-values --set users.%s=null. To keep it, take it out of removedUsers, or empty that list with --set-json 'removedUsers=[]'" . .) }}
+{{- end }}
+{{- end }}
+{{- $forgotten := list }}
+{{- range dig "data" "users" "" (lookup "v1" "ConfigMap" .Release.Namespace (print $name "-members")) | splitList "," | compact }}
+{{- if not (has . $listed) }}{{ $forgotten = append $forgotten . }}{{ end }}
+{{- end }}
+{{- with $forgotten }}
+{{- fail (printf "the release has users that are in neither users nor removedUsers: %s. To keep them, add --reuse-values, or pass the file that defines them. To delete them, list them in removedUsers" (join ", " .)) }}
 {{- end }}
 {{- if and .Values.metrics.rules (not .Values.metrics.podMonitor) }}
 {{- fail "metrics.rules requires metrics.podMonitor, which sets the labels that the rules select" }}

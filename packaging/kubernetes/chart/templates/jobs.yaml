@@ -71,26 +71,23 @@ spec:
     {{- include "pawl.commands" (list . "users" (list $words (list "auth" "enable"))) | nindent 4 }}
 {{- end }}
 
-{{- $removed := list }}
-{{- range dig "data" "users" "" (lookup "v1" "ConfigMap" .Release.Namespace (print $name "-members")) | splitList "," | compact }}
-{{- if not (hasKey $.Values.users .) }}{{ $removed = append $removed . }}{{ end }}
-{{- end }}
-{{- if $removed }}
+{{- with .Values.removedUsers }}
 {{- /* `user delete` fails for a missing user, so the users are provisioned first. */}}
-{{- $commands := list (concat (list "user" "provision") $removed) }}
-{{- range $removed }}{{ $commands = append $commands (list "user" "delete" .) }}{{ end }}
+{{- $commands := list (concat (list "user" "provision") (uniq .)) }}
+{{- range uniq . }}{{ $commands = append $commands (list "user" "delete" .) }}{{ end }}
 ---
-# This hook runs while the ConfigMap still lists the removed users, so a failed upgrade does not
-# forget them.
+# This hook needs a quorum, so it runs after the upgrade, which may be what restores the quorum.
 apiVersion: batch/v1
 kind: Job
 metadata:
-  {{- include "pawl.hook" (list . "-remove-users" "pre-upgrade") | nindent 2 }}
+  {{- include "pawl.hook" (list $ "-remove-users" "post-upgrade") | nindent 2 }}
+    argocd.argoproj.io/hook: PostSync
 spec:
   backoffLimit: 2
+  # The job must not delete a user after Helm has given up, because a rollback may follow.
   activeDeadlineSeconds: 270
   template:
-    {{- include "pawl.commands" (list . "users" $commands) | nindent 4 }}
+    {{- include "pawl.commands" (list $ "users" $commands) | nindent 4 }}
 {{- end }}
 
 {{- if .Values.backup.claim }}

@@ -15,6 +15,6 @@ data:
   replicas: {{ quote .Values.replicas }}
   readReplicas: {{ quote .Values.readReplicas }}
   {{- with .Values.users }}
-  # The next upgrade deletes those of these users that its values no longer list.
+  # The next upgrade must list each of these users in `users` or in `removedUsers`.
   users: {{ keys . | sortAlpha | join "," | quote }}
   {{- end }}
