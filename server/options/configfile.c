@@ -18,6 +18,8 @@
 #include "server/options/report.h"
 #include "server/options/unknown.h"
 
+#define MERGE_KEY "<<"
+
 /* Sections, and the prefix of the flags in them. */
 static const char *const sections[][2] = {
     {"client-transport-security", ""},
@@ -137,7 +139,9 @@ static bool *is_used(const struct reader *r, const yaml_node_t *node)
     return &r->is_used[node - r->document.nodes.start];
 }
 
-/* Set is_used for the nodes that take effect. section is as for read_mapping().
+/*
+ * Set is_used for the nodes that take effect. Those of a merge key count too,
+ * so that the first error names that key. section is as for read_mapping().
  */
 static void mark_used(struct reader *r, const char *section,
                       const yaml_node_t *mapping)
@@ -153,7 +157,7 @@ static void mark_used(struct reader *r, const char *section,
         if (is_section(section, text, node)) {
             *is_used(r, node) = true;
             mark_used(r, text, node);
-        } else if (flags_is_known(name)) {
+        } else if (flags_is_known(name) || strcmp(text, MERGE_KEY) == 0) {
             *is_used(r, node) = true;
             for (const yaml_node_item_t *item = node->data.sequence.items.start;
                  node->type == YAML_SEQUENCE_NODE &&
@@ -167,42 +171,36 @@ static void mark_used(struct reader *r, const char *section,
 }
 
 /* By a convention of Docker Compose, "x-" marks a key that is not a setting. */
-static bool resembles(const char *key, const char *setting)
+static bool is_extension(const char *key)
 {
-    return !text_begins_with(key, "x-") && edit_distance(key, setting) <= 2;
+    return strncasecmp(key, "x-", 2) == 0;
 }
 
 /*
  * Does this pair only define an anchor that takes effect elsewhere? The node of
- * an alias is that of its anchor, and so comes before the key. A misspelled or
- * misplaced section was meant to have an effect of its own.
+ * an alias is that of its anchor, and so comes before the key. Outside of an
+ * extension, only a mapping can be such a definition, because the key of a
+ * value may be a wrong name for a setting. So may one that resembles a section.
  */
 static bool is_definition(struct reader *r, const char *key,
-                          const yaml_node_pair_t *pair)
+                          const yaml_node_pair_t *pair, bool in_extension)
 {
-    for (size_t i = 0; i < ARRAY_LENGTH(sections); i++) {
-        if (resembles(key, sections[i][0])) {
-            return false;
-        }
-    }
-    return pair->value > pair->key && r->is_used[pair->value - 1];
-}
+    const yaml_node_t *node = yaml_document_get_node(&r->document, pair->value);
+    bool may_define = node->type == YAML_MAPPING_NODE && !flags_is_known(key);
 
-static bool resembles_flag(const char *name)
-{
-    for (size_t i = 0; flags_at(i) != nullptr; i++) {
-        if (resembles(name, flags_at(i)->name)) {
-            return true;
-        }
+    for (size_t i = 0; i < ARRAY_LENGTH(sections); i++) {
+        may_define &= edit_distance(key, sections[i][0]) > 2;
     }
-    return flags_is_known(name);
+    return (may_define || in_extension || is_extension(key)) &&
+           pair->value > pair->key && *is_used(r, node);
 }
 
 /*
  * Reject a security setting anywhere within parent, whose content is not read.
  * Positions find the nested mappings, because aliases can form a cycle.
  */
-static bool check_unread(struct reader *r, const yaml_node_t *parent)
+static bool check_unread(struct reader *r, const yaml_node_t *parent,
+                         bool in_extension)
 {
     for (const yaml_node_t *m = parent;
          m < r->document.nodes.top &&
@@ -217,10 +215,12 @@ static bool check_unread(struct reader *r, const yaml_node_t *parent)
 
             if (key->type == YAML_SCALAR_NODE &&
                 unknown_is_about_security(text_of(key)) &&
-                (*is_used(r, m) || !is_definition(r, text_of(key), pair))) {
-                return bad(r, key,
-                           "a security setting below an unknown key has no "
-                           "effect: move or remove it");
+                (*is_used(r, m) ||
+                 !is_definition(r, text_of(key), pair, in_extension))) {
+                return bad(
+                    r, key,
+                    "a security setting below an unknown key has no "
+                    "effect: move or remove it" CONFIGFILE_ANCHOR_ADVICE);
             }
         }
     }
@@ -236,8 +236,9 @@ static bool read_value(struct reader *r, const char *section, const char *key,
                   : node->type == YAML_SEQUENCE_NODE ? join(r, node)
                                                      : nullptr;
     bool ok =
-        (is_definition(r, name, pair) && !resembles_flag(name)) ||
-        (r->set(r->context, section, name, value) && check_unread(r, node));
+        is_definition(r, name, pair, is_extension(key)) ||
+        ((is_extension(key) || r->set(r->context, section, name, value)) &&
+         check_unread(r, node, is_extension(key)));
 
     free(name);
     free(value);
@@ -260,8 +261,10 @@ static bool read_mapping(struct reader *r, const char *section,
         if (key->type != YAML_SCALAR_NODE) {
             return bad(r, key, "expected a flag name");
         }
-        if (strcmp(text_of(key), "<<") == 0) {
-            return bad(r, key, "merge keys are not supported");
+        if (strcmp(text_of(key), MERGE_KEY) == 0) {
+            return bad(r, key,
+                       "the merge key '" MERGE_KEY "' is not supported; repeat "
+                       "the settings instead");
         }
         for (const yaml_node_pair_t *p = mapping->data.mapping.pairs.start;
              p < pair; p++) {

@@ -5,6 +5,10 @@
 #ifndef PAWL_CONFIGFILE_H
 #define PAWL_CONFIGFILE_H
 
+/* The end of the error for an unknown key. */
+#define CONFIGFILE_ANCHOR_ADVICE                                               \
+    ". If a key only defines an anchor that a setting uses, begin it with x-"
+
 /*
  * section is the parent key, or NULL. value may be empty; it is NULL for a
  * mapping, or for a list with items other than strings. All are borrowed for
@@ -16,8 +20,9 @@ typedef bool (*configfile_set)(void *context, const char *section,
 /*
  * Call set for each setting of the file, under the name of its flag: cert-file
  * in the section peer-transport-security is peer-cert-file. A list becomes one
- * value with commas. Returns false if set returned false, or if the file cannot
- * be read; then one line with the position was written to standard error.
+ * value with commas. Keys that begin with "x-" are skipped. Returns false if
+ * set returned false, or if the file cannot be read; then one line with the
+ * position was written to standard error.
  */
 bool configfile_read(const char *path, configfile_set set, void *context);
 

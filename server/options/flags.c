@@ -55,10 +55,12 @@ static const struct flag flags[] = {
     FLAG(COMMON, initial_cluster, "initial-cluster", "NAME=URL,...", nullptr,
          "names and peer URLs of all initial members, or of the existing "
          "members when joining a cluster (default: only this member)"),
-    FLAG(COMMON, config_file, "config-file", "FILE", nullptr,
-         "read the configuration from this YAML file, and ignore other flags "
-         "and the environment. pawld warns about what it ignores, or fails if "
-         "that concerns security, a recovery or --init"),
+    FLAG(
+        COMMON, config_file, "config-file", "FILE", nullptr,
+        "read the configuration from this YAML file, and ignore other flags "
+        "and the environment. pawld warns about what it ignores, or fails if "
+        "that concerns security, a recovery or --init. Keys that begin with x- "
+        "only define anchors"),
 
     FLAG(CLUSTER, initial_cluster_state, "initial-cluster-state",
          "new|wait|existing", "new",

@@ -145,15 +145,17 @@ static bool is_misspelled_protection(const char *name)
 /*
  * Report an unknown setting. Its value is not printed, since it may be a
  * password. Returns false if stops is true, which makes the setting an error.
+ * Only an error ends with advice.
  */
-static bool report_unknown(const char *setting, const char *nearest, bool stops)
+static bool report_unknown(const char *setting, const char *nearest,
+                           const char *advice, bool stops)
 {
     report_line(stops ? LOG_ERROR : LOG_WARN,
-                "%s is unknown%s; the closest match is %s", setting,
+                "%s is unknown%s; the closest match is %s%s", setting,
                 stops
                     ? " and looks like a security setting: correct or remove it"
                     : " and has no effect",
-                nearest);
+                nearest, stops ? advice : "");
     return !stops;
 }
 
@@ -196,7 +198,7 @@ static bool report_variable(const char *variable, const char *prefix,
     for (char *c = nearest; *c != '\0'; c++) {
         *c = *c == '-' ? '_' : (char)toupper((unsigned char)*c);
     }
-    ok = report_unknown(setting, nearest,
+    ok = report_unknown(setting, nearest, "",
                         asks_for_protection || is_misspelled_protection(name));
     free(setting);
     free(nearest);
@@ -458,7 +460,7 @@ static bool take_key(void *context, const char *section, const char *name,
     if (!flags_is_known(name)) {
         text = mem_printf("the key %s in --config-file", name);
         ok = report_unknown(
-            text, nearest_flag(name),
+            text, nearest_flag(name), CONFIGFILE_ANCHOR_ADVICE,
             unknown_is_about_security(name) || is_misspelled_protection(name) ||
                 (section != nullptr && unknown_is_about_security(section)));
     } else if (value == nullptr) {

@@ -729,6 +729,9 @@ static const char *const bad_files[] = {
     "a: {client-transport-security: &a {}}\npeer-transport-security: *a\n",
     "a: {b: &a {}, c: {cert-file: d}}\npeer-transport-security: *a\n",
     "tls: &a {verify: true}\npeer-transport-security: *a\n",
+    "x-tls: &a {cert-file: c}\n",
+    "x-tls: {cert-file: &a c, crl-file: d}\nname: *a\n",
+    "name: &a {}\npeer-transport-security: *a\n",
     "restore-from:\n",
     "quota-backend-bytes: 15e-1\n",
     "quota-backend-bytes: 1e99\n",
@@ -751,6 +754,12 @@ static const struct {
     {"name: a\nName: b\n", "line 2: Name is repeated", OPTIONS_RUN},
     {"name: a\n# caf\xe9 au lait\n", "byte 14", OPTIONS_BAD},
     {"log-level: \"info\\r\"\n", "'info\\x0d'", OPTIONS_BAD},
+    {"ca-file: &a c\nname: *a\n", "begin it with x-", OPTIONS_BAD},
+    {"a: {ca-file: &a c}\nname: *a\n", "begin it with x-", OPTIONS_BAD},
+    {"tls: &a {cert-file: c}\npeer-transport-security:\n  <<: *a\n",
+     "line 3: the merge key '<<'", OPTIONS_BAD},
+    {"a: &a {cert-file: c}\nb: &b {key-file: k}\n<<: [*a, *b]\n",
+     "line 3: the merge key '<<'", OPTIONS_BAD},
 };
 
 TEST(a_configuration_file_works_or_the_message_names_the_cause,
@@ -767,9 +776,14 @@ static const char *const anchors[] = {
     "common: &a {cert-file: c, key-file: k}\npeer-transport-security: *a\n",
     "tls: &a {cert-file: c, key-file: k}\npeer-transport-security: *a\n",
     "all: {tls: &a {cert-file: c, key-file: k}}\npeer-transport-security: *a\n",
-    "all: {cert-file: &a c}\npeer-cert-file: *a\npeer-key-file: k\n",
+    "x-tls: &a {cert-file: c, key-file: k}\npeer-transport-security: *a\n",
+    "x-tls: {cert-file: &a c}\npeer-cert-file: *a\npeer-key-file: k\n",
+    "all: {x-cert-file: &a c}\npeer-cert-file: *a\npeer-key-file: k\n",
+    "peer-transport-security: {X-cert: &a c, cert-file: *a, key-file: k}\n",
+    "x-all: {certs: &a [c]}\npeer-cert-file: *a\npeer-key-file: k\n",
+    "x-all: {cert: &a c}\npeer-cert-file: [*a]\npeer-key-file: k\n",
     "x-cert-file: &a c\npeer-cert-file: *a\npeer-key-file: k\n",
-    "our-cert: &a c\npeer-cert-file: [*a]\npeer-key-file: k\n",
+    "our-path: &a c\npeer-cert-file: [*a]\npeer-key-file: k\n",
     "peer-cert-file: &a c\nname: *a\npeer-key-file: k\n",
 };
 
@@ -780,6 +794,32 @@ TEST(setting_behind_an_anchor_takes_effect, .runs = ARRAY_LENGTH(anchors))
     ck_assert_msg(parse_file(&o, anchors[_i]) == OPTIONS_RUN, "%s", printed);
     ck_assert_str_eq(o.peer_cert_file, "c");
     options_release(&o);
+}
+
+/* The anchor goes between the two parts, and `name` refers to it. */
+static const char *const wrong_keys[][2] = {
+    {"client-transport-security:\n  ca-file: ", "c\n"},
+    {"client-transport-security:\n  authorities: ", "c\n"},
+    {"client-transport-security:\n  allowed-users: ", "[c]\n"},
+    {"client:\n  trusted-ca-file: ", "c\n"},
+    {"require-client-certificates: ", "true\n"},
+    {"data-directory: ", "c\n"},
+};
+
+TEST(anchor_does_not_excuse_a_wrong_key, .runs = ARRAY_LENGTH(wrong_keys))
+{
+    const char *const *parts = wrong_keys[_i];
+    char *plain = mem_printf("%s%sname: c\n", parts[0], parts[1]);
+    char *anchored = mem_printf("%s&a %sname: *a\n", parts[0], parts[1]);
+    struct options o;
+    enum options_result result = parse_file(&o, plain);
+
+    options_release(&o);
+    ck_assert_int_eq(parse_file(&o, anchored), result);
+    ck_assert_msg(strstr(printed, "unknown") != nullptr, "%s", printed);
+    options_release(&o);
+    free(plain);
+    free(anchored);
 }
 
 /* With an unset variable, a script's command lacks the value. */
