@@ -190,6 +190,25 @@ static char *error_in(const char *file, char *why)
     return error;
 }
 
+/*
+ * Joins two errors, which are given, and may be NULL. One file may serve
+ * several purposes, but its error is listed once.
+ */
+static char *join_errors(char *first, char *second)
+{
+    char *both;
+
+    if (first == nullptr || second == nullptr) {
+        return first != nullptr ? first : second;
+    }
+    both = strstr(first, second) != nullptr
+               ? mem_strdup(first)
+               : mem_printf("%s; %s", first, second);
+    free(first);
+    free(second);
+    return both;
+}
+
 /* Parses text, or the file if text is NULL. Both may be NULL. */
 static char *read_source(struct tls_part *p, const char *file, const char *text,
                          char *(*parse)(struct tls_part *p, struct slice text))
@@ -232,9 +251,8 @@ static char *read_pair(const struct tls *t, struct tls_part *p, int cert,
     char *error = read_source(p, t->files[cert], t->cert, parse_certificates);
     SSL_CTX *trial;
 
-    if (error == nullptr) {
-        error = read_source(p, t->files[key], t->key, parse_key);
-    }
+    error =
+        join_errors(error, read_source(p, t->files[key], t->key, parse_key));
     if (error != nullptr || p->certs == nullptr) {
         return error;
     }
@@ -272,45 +290,41 @@ static char *keep_lists(struct tls_part *p, const struct tls_part *old)
     return nullptr;
 }
 
-/* Moves new into *part unless there is an error. *first keeps the first error.
- */
+/* Moves new into *part unless there is an error, which is added to *errors. */
 static void update(struct tls_part *part, struct tls_part *new, char *error,
-                   char **first)
+                   char **errors)
 {
     if (error == nullptr) {
         tls_part_release(part);
         *part = *new;
         *new = (struct tls_part){};
-    } else if (*first == nullptr) {
-        *first = error;
-    } else {
-        free(error);
     }
+    *errors = join_errors(*errors, error);
     tls_part_release(new);
 }
 
 char *tls_read_parts(const struct tls *t, struct tls_parts *parts)
 {
     struct tls_part new = {};
-    char *first = nullptr, *error;
+    char *errors = nullptr, *error;
 
     if (tls_is_shut_down()) {
         return tls_setup_error();
     }
     error = read_pair(t, &new, CERT_FILE, KEY_FILE);
-    update(&parts->pair, &new, error, &first);
+    update(&parts->pair, &new, error, &errors);
     if (t->files[CLIENT_CERT_FILE] != nullptr) {
         error = read_pair(t, &new, CLIENT_CERT_FILE, CLIENT_KEY_FILE);
-        update(&parts->client_pair, &new, error, &first);
+        update(&parts->client_pair, &new, error, &errors);
     }
     error = read_source(&new, t->files[CA_FILE], t->ca, parse_authorities);
-    update(&parts->authorities, &new, error, &first);
+    update(&parts->authorities, &new, error, &errors);
     error = read_source(&new, t->files[CRL_FILE], nullptr, parse_revocations);
     /* The new lists may be those of a CA that is not in use yet. */
-    if (error == nullptr && first != nullptr) {
+    if (error == nullptr && errors != nullptr) {
         error = keep_lists(&new, &parts->revocations);
     }
-    update(&parts->revocations, &new, error, &first);
+    update(&parts->revocations, &new, error, &errors);
     ERR_clear_error();
-    return first;
+    return errors;
 }

@@ -117,7 +117,8 @@ bool tls_is_shut_down(void);
 
 /*
  * Reads the files and texts of t, and replaces each part that is usable.
- * Returns NULL if all are, or else the first error, which the caller frees.
+ * Returns NULL if all are, or else all errors in one text, which the caller
+ * frees.
  */
 char *tls_read_parts(const struct tls *t, struct tls_parts *parts);
 void tls_part_release(struct tls_part *p);

@@ -26,11 +26,12 @@ static struct slice take_line(struct pem_cursor *c)
                : line;
 }
 
-static bool begins_block(struct slice line)
+/* mark is "-BEGIN" or "-END". A line that is commented out has neither. */
+static bool has_mark(struct slice line, const char *mark)
 {
     const uint8_t *first = line.data;
 
-    if (!contains(line, "-BEGIN")) {
+    if (!contains(line, mark)) {
         return false;
     }
     while (*first == ' ' || *first == '\t') {
@@ -39,17 +40,32 @@ static bool begins_block(struct slice line)
     return *first != '#' && *first != ';' && memcmp(first, "//", 2) != 0;
 }
 
+/* Advance c past the END line, or to the next BEGIN line if that comes first.
+ */
+static void skip_block(struct pem_cursor *c, struct slice line)
+{
+    struct pem_cursor ahead = *c;
+
+    while (!contains(line, "-END") && ahead.rest.size > 0 &&
+           !has_mark(line = take_line(&ahead), "-BEGIN")) {
+        *c = ahead;
+    }
+}
+
 bool pem_next(struct pem_cursor *c, const char *label)
 {
     while (c->rest.size > 0) {
         struct slice line = take_line(c);
 
-        if (begins_block(line) && contains(line, label)) {
-            c->line = c->lines_read;
-            for (struct pem_cursor ahead = *c;
-                 ahead.rest.size > 0 && !begins_block(take_line(&ahead));) {
-                *c = ahead;
-            }
+        if (!contains(line, label)) {
+            continue;
+        }
+        c->line = c->lines_read;
+        /* To comment out a block, it is enough to do so with its BEGIN line. */
+        if (contains(line, "-BEGIN")) {
+            skip_block(c, line);
+        }
+        if (has_mark(line, "-BEGIN") || has_mark(line, "-END")) {
             c->block =
                 (struct slice){line.data, (size_t)(c->rest.data - line.data)};
             return true;

@@ -19,13 +19,14 @@ struct pem_cursor {
     struct slice rest;
     size_t lines_read;
     /* pem_next() sets these two. */
-    struct slice block; /* from its BEGIN line up to the next one */
-    size_t line;        /* the number of its BEGIN line, from 1 */
+    struct slice block; /* up to its END line, or to the next block */
+    size_t line;        /* the number of its first line, from 1 */
 };
 
 /*
  * Moves to the next line that looks like the start of a block with this label,
- * and is not commented out with '#', ';' or "//". The block may be malformed.
+ * and is not commented out with '#', ';' or "//". The block may be malformed:
+ * an END line without a BEGIN line counts as one, so that no reader skips it.
  * Returns false at the end of the file.
  */
 bool pem_next(struct pem_cursor *c, const char *label);

@@ -38,6 +38,13 @@ done <<'END'
 --client-crl-file=|all in DER|cat der.crl; head -c 30 der.crl
 --client-crl-file=|no revocation list|cat ca.crt
 --client-crl-file=|indented|cat ca.crl; indented ca.crl
+--client-crl-file=|malformed|cat ca.crl; sed 1d ca.crl
+--client-crl-file=|malformed|cat ca.crl; sed 1s/BEGIN/BEGIM/ ca.crl
+--client-crl-file=|malformed|cat ca.crl; sed 1s/CRL/CLR/ ca.crl
+--client-crl-file=|malformed|sed 's/^/#/' ca.crl; sed 1d ca.crl; cat ca.crl
+--trusted-ca-file=|malformed|cat ca.crt; sed 1d ca.crl
+--trusted-ca-file=|ready to serve|sed '1s/^/#/' ca.crt; cat ca.crt
+--trusted-ca-file=|ready to serve|echo '# -----BEGIN CERTIFICATE-----'; cat ca.crt; echo '# -----END CERTIFICATE-----'
 --trusted-ca-file=|ready to serve|openssl x509 -text -in ca.crt; sed 's/^/# /' ca.crt; printf '\0'
 --trusted-ca-file=|ready to serve|sed 's/^/;/' ca.crt; cat ca.crt; sed 's,^,  // ,' ca.crt
 --trusted-ca-file=|ready to serve|printf '\n\357\273\277'; cat ca.crt
@@ -71,3 +78,5 @@ done <<'END'
 END
 indented ca.crl >list && cat list >>ca.crl
 check "cert revoke does not drop an indented list" fails quietly pawlctl cert revoke root.crt
+head -n "$(wc -l <list)" ca.crl >list && { cat list && sed 1d list; } >ca.crl
+check "nor one that lacks its BEGIN line" fails quietly pawlctl cert revoke root.crt

@@ -538,7 +538,7 @@ TEST(only_allowed_names_are_accepted, .runs = ARRAY_LENGTH(allowed))
 
 struct reports {
     int n_used, n_errors;
-    char error[256];
+    char error[1024];
 };
 
 static void on_reload(void *context, const char *error)
@@ -593,6 +593,48 @@ TEST(new_connections_use_changed_files_once_they_are_complete)
     remove_file(key);
     cert_release(&old);
     cert_release(&new);
+}
+
+/* _i: the second broken file is the key, or the CAs. */
+TEST(second_broken_file_is_reported_too, .runs = 2)
+{
+    struct cert a = new_identity("a");
+    char *files[] = {write_file(a.key), write_file(a.certificate),
+                     write_file(a.certificate)};
+    struct reports reports = {};
+    struct tls *t = new_tls(&(struct tls_config){.check = TLS_CHECK_CA,
+                                                 .key_file = files[0],
+                                                 .ca_file = files[1],
+                                                 .cert_file = files[2],
+                                                 .on_reload = on_reload,
+                                                 .context = &reports});
+
+    replace_file(files[2], "half-written");
+    tls_read_files(t);
+    ck_assert(tls_refresh(t));
+    replace_file(files[_i], "half-written");
+    tls_read_files(t);
+    ck_assert(tls_refresh(t));
+    tls_read_files(t);
+    ck_assert_int_eq(reports.n_errors, 2);
+    ck_assert_ptr_nonnull(strstr(reports.error, files[2]));
+    ck_assert_ptr_nonnull(strstr(reports.error, files[_i]));
+    tls_context_free(t);
+    for (size_t i = 0; i < ARRAY_LENGTH(files); i++) {
+        remove_file(files[i]);
+    }
+    cert_release(&a);
+}
+
+TEST(file_with_two_purposes_is_reported_once)
+{
+    char *error = nullptr;
+
+    ck_assert_ptr_null(tls_context_new(
+        &(struct tls_config){.cert_file = "/missing", .key_file = "/missing"},
+        &error));
+    ck_assert_str_eq(error, "/missing: No such file or directory");
+    free(error);
 }
 
 TEST(repair_is_noticed_although_size_and_time_stay_the_same)
