@@ -259,17 +259,16 @@ static bool matches_nothing(const struct path_entry *)
     return false;
 }
 
-void pathwalk_create_file(const char *directory, const char *name)
+int pathwalk_create_file(const char *directory, const char *name)
 {
     struct path_entry e = {};
     struct walk w = {.matches = matches_nothing, .entry = &e, .dir = -1};
     char *path = mem_printf("%s/.", directory);
+    int error = find(&w, path, 0, true) ? e.error : create(&w, name, false);
 
-    if (!find(&w, path, 0, true)) {
-        (void)create(&w, name, false);
-    }
     move_to(&w, -1);
     free(path);
+    return error;
 }
 
 static bool variable_names(const char *variable, uid_t user)

@@ -47,9 +47,9 @@ bool pathwalk_find(const char *path, bool creates, pathwalk_predicate *matches,
 /* As pathwalk_find() without `creates`, for the first entry with which this
  * user could redirect the path. */
 bool pathwalk_find_user(const char *path, uid_t user, struct path_entry *e);
-/* Create an empty file and its missing parents, whoever owns the path. Errors
- * are ignored. */
-void pathwalk_create_file(const char *directory, const char *name);
+/* Create an empty file and its missing parents, whoever owns the path. Returns
+ * 0 or an errno. */
+int pathwalk_create_file(const char *directory, const char *name);
 
 /*
  * Matches an entry that does not belong to the operator: root, the user who has

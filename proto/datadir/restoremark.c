@@ -28,13 +28,14 @@ static bool has_entry(const char *data_dir, const char *name)
     return exists;
 }
 
-void restoremark_write(const char *data_dir)
+int restoremark_write(const char *data_dir)
 {
     if ((restoremark_is_plain_path(data_dir) ||
          has_entry(data_dir, "member")) &&
         !has_entry(data_dir, "member/state.db") &&
         !has_entry(data_dir, "member/raft.db") &&
         !has_entry(data_dir, "member/snap/db")) {
-        pathwalk_create_file(data_dir, RESTORE_MARK);
+        return pathwalk_create_file(data_dir, RESTORE_MARK);
     }
+    return 0;
 }

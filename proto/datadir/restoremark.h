@@ -19,9 +19,8 @@ bool restoremark_is_plain_path(const char *path);
 /*
  * Create the marker and its missing parents, unless data_dir has a member's
  * data. They get the owners that pathwalk.h describes, so that the member's
- * user can retry the restore. Errors are ignored, because the restore reports
- * its own. The function blocks.
+ * user can retry the restore. Returns 0 or an errno. The function blocks.
  */
-void restoremark_write(const char *data_dir);
+int restoremark_write(const char *data_dir);
 
 #endif

@@ -14,6 +14,7 @@
 #include "proto/base/portable.h"
 #include "proto/datadir/restoremark.h"
 #include "server/audit/audit.h"
+#include "server/base/files.h"
 #include "server/base/lockwait.h"
 #include "server/base/logger.h"
 #include "server/base/looptimer.h"
@@ -204,8 +205,14 @@ int main(int argc, char **argv)
     portable_init();
     process_ignore_signals();
     parsed = options_parse(&p.options, argc, argv);
-    if (parsed != OPTIONS_DONE && p.options.is_restore) {
-        restoremark_write(p.options.data_dir);
+    /* The restore itself reports any other error. */
+    if (parsed != OPTIONS_DONE && p.options.is_restore &&
+        files_is_no_space(restoremark_write(p.options.data_dir))) {
+        log_die(
+            "restore: no space or inode is left in %s, not even for the "
+            "marker of an unfinished restore. Free some, and run the "
+            "restore again; a member that starts there first would be empty",
+            p.options.data_dir);
     }
     if (parsed != OPTIONS_RUN) {
         options_release(&p.options);

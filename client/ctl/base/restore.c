@@ -210,7 +210,7 @@ void ctl_restore_mark_failure(const struct ctl *ctl, char *const *argv)
     /* Without any flag or argument, the command only asks for its usage. */
     if (is_restore && argv[1] != nullptr && argv[2] != nullptr &&
         argv[3] != nullptr) {
-        restoremark_write(value_or(find_flag(argv, "--data-dir"), usual));
+        (void)restoremark_write(value_or(find_flag(argv, "--data-dir"), usual));
     }
     free(usual);
 }

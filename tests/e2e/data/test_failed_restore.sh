@@ -76,6 +76,18 @@ quietly alone/etcdutl snapshot restore --name one
 check "the default directory is protected too" exits_with 1 'one.etcd has failed' bounded pawld --name one \
     --listen-client-urls "http://$PAWLCTL_ENDPOINTS" --listen-peer-urls "${own[3]}"
 
+restore_with_inodes() { # N: the file system's top directory takes one
+    # shellcheck disable=SC2016 # the inner shell expands them
+    unshare --mount sh -c 'mount -t tmpfs -o nr_inodes="$0" none few &&
+        ! pawld --restore-from backup --data-dir few/data && ls few/data' "$1"
+}
+mkdir few
+for n in 1 2; do
+    check "with $n inodes, the error says that there is no marker" \
+        prints_line 'not even for the marker' restore_with_inodes $n
+done
+check "one more is enough for the marker" prints_line '^unfinished-restore' restore_with_inodes 3
+
 # ---- directories that root's restore refuses -------------------------------------------
 mkdir home/of-root
 mkdir -m 777 open
