@@ -59,6 +59,7 @@ struct rpc_channel {
      * The last connection failed because one side does not know the other's CA.
      */
     bool has_unknown_ca;
+    char *rejection; /* see rpc_channel_rejection() */
     bool has_peer_key;
     uint8_t peer_key[32]; /* see rpc_channel_peer_key() */
     /*
@@ -558,6 +559,10 @@ static void on_lost(struct h2 *h2, const char *reason)
     }
     ch->current = nullptr;
     ch->has_unknown_ca = tls_has_unknown_ca(h2_tls(h2));
+    if (tls_is_rejected(h2_tls(h2))) {
+        free(ch->rejection);
+        ch->rejection = mem_strdup(reason);
+    }
     if (ch->up || !try_next_address(ch)) {
         fail_attempt(ch, reason);
     }
@@ -773,6 +778,7 @@ void rpc_channel_free(struct rpc_channel *ch)
     resolve_cancel(&ch->lookup);
     forget_addresses(ch);
     free((char *)(uintptr_t)ch->config.address);
+    free(ch->rejection);
     free(ch);
 }
 
@@ -784,6 +790,11 @@ bool rpc_channel_is_up(const struct rpc_channel *ch)
 bool rpc_channel_has_unknown_ca(const struct rpc_channel *ch)
 {
     return ch->has_unknown_ca;
+}
+
+const char *rpc_channel_rejection(const struct rpc_channel *ch)
+{
+    return ch->rejection;
 }
 
 bool rpc_channel_peer_key(const struct rpc_channel *ch, uint8_t hash[32])

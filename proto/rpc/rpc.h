@@ -543,6 +543,12 @@ bool rpc_channel_is_up(const struct rpc_channel *ch);
  */
 bool rpc_channel_has_unknown_ca(const struct rpc_channel *ch);
 /*
+ * Returns the error of the last connection for which tls_is_rejected() was
+ * true, even if another address was tried since; or NULL. The channel owns the
+ * text, which is valid until the event loop runs again.
+ */
+const char *rpc_channel_rejection(const struct rpc_channel *ch);
+/*
  * Get tls_peer_key() of the server to which the channel was last connected.
  * Returns false if it was never connected, or without TLS.
  */

@@ -42,6 +42,7 @@ struct tls_session {
     bool is_ended; /* the other side has sent close_notify */
     /* The handshake failed because one side does not know the other's CA. */
     bool has_unknown_ca;
+    bool is_rejected; /* see tls_is_rejected() */
     /* The common name in the other side's certificate, or NULL. */
     char *peer_name;
     char *error;
@@ -364,6 +365,9 @@ static char *describe_error(struct tls_session *s)
     int reason = ERR_GET_REASON(tls_last_error_code());
     const char *text = explain(reason, SSL_is_server(s->ssl));
 
+    /* The reasons above this offset are the alerts of the other side. */
+    s->is_rejected = reason == SSL_R_CERTIFICATE_VERIFY_FAILED ||
+                     reason > SSL_AD_REASON_OFFSET;
     if (s->owner->unknown_ca_error != nullptr &&
         (reason == SSL_R_TLSV1_ALERT_UNKNOWN_CA ||
          (reason == SSL_R_CERTIFICATE_VERIFY_FAILED &&
@@ -652,6 +656,11 @@ const char *tls_error(const struct tls_session *s)
 bool tls_has_unknown_ca(const struct tls_session *s)
 {
     return s != nullptr && s->has_unknown_ca;
+}
+
+bool tls_is_rejected(const struct tls_session *s)
+{
+    return s != nullptr && s->is_rejected;
 }
 
 /* ---- the other side ------------------------------------------------------ */

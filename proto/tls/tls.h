@@ -251,6 +251,11 @@ bool tls_is_ended(const struct tls_session *s);
 const char *tls_error(const struct tls_session *s);
 /* Has the session failed with tls_config.unknown_ca_error? s may be NULL. */
 bool tls_has_unknown_ca(const struct tls_session *s);
+/*
+ * Has this side rejected the other's certificate, or has the other side sent a
+ * fatal alert, as it does to reject one? s may be NULL.
+ */
+bool tls_is_rejected(const struct tls_session *s);
 
 /* ---- the other side, after the handshake --------------------------------- */
 

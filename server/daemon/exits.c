@@ -52,8 +52,8 @@ void exit_unstarted(struct pawld *p, enum start_status status)
         log_split_brain(p->options.member_dir);
         exit(EXIT_OTHER_DATA);
     }
-    if (status == START_HAS_LEADER) {
-        /* A service manager must not retry until that leader is unreachable. */
+    if (status == START_NOT_FORCED) {
+        /* A service manager must not retry until that server is unreachable. */
         log_line(LOG_ERROR, "%s", start_error(p->start));
         exit(EXIT_OTHER_DATA);
     }

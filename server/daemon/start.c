@@ -757,28 +757,65 @@ static enum start_status begin_asking(struct start *s)
     return START_WAITING;
 }
 
+/* Returns the error if the server that got this call may have a leader. */
+static char *check_old_server(const struct start *s,
+                              const struct identify_call *call)
+{
+    const Pawl__Peer__V1__IdentifyResponse *rs = call->response;
+    const char *rejection = rpc_channel_rejection(call->channel);
+
+    if (rejection != nullptr) {
+        return mem_printf(
+            "--force-new-cluster: a server is running at %s, but the TLS "
+            "handshake was rejected (%s). If it has a leader, a new cluster "
+            "would cause a split brain. Stop that server or block its port, "
+            "and try again; see docs/recover/recovery.md",
+            call->address, rejection);
+    }
+    if (rs == nullptr || !rs->has_data) {
+        return nullptr;
+    }
+    if (has_run_before(s) && rs->cluster != s->dir.cluster_id) {
+        return mem_printf(
+            "--force-new-cluster: %s is a member of cluster %" PRIx64
+            ", which has a leader, but this member's cluster is %" PRIx64
+            ". If that cluster was recovered from this one, join it with a new "
+            "data directory. If it is unrelated, block its port on this "
+            "machine, and try again; see docs/recover/recovery.md",
+            call->address, rs->cluster, s->dir.cluster_id);
+    }
+    return mem_printf(
+        "--force-new-cluster: %s is a member of cluster %" PRIx64
+        ", which has a leader, so a new cluster would cause a split brain. "
+        "Start this member without the flag, or first stop all members of that "
+        "cluster. To use the data in a separate cluster, restore it; see "
+        "docs/recover/recovery.md",
+        call->address, rs->cluster);
+}
+
 static enum start_status continue_asking(struct start *s)
 {
     uint64_t wait_ms = peers_attempt_ms(s->config.options->election_ms);
 
     for (size_t i = 0; i < s->round->n; i++) {
-        const struct identify_call *call = &s->round->calls[i];
+        char *error = check_old_server(s, &s->round->calls[i]);
 
-        if (call->response != nullptr && call->response->has_data) {
-            set_error(
-                s, mem_printf(
-                       "--force-new-cluster: %s is a member of cluster "
-                       "%" PRIx64 ", which has a leader, so a new cluster "
-                       "would cause a split brain. Start this member without "
-                       "the flag, or first stop all members of that cluster. "
-                       "To use the data in a separate cluster, restore it; see "
-                       "docs/recover/recovery.md",
-                       call->address, call->response->cluster));
-            return START_HAS_LEADER;
+        if (error != nullptr) {
+            set_error(s, error);
+            return START_NOT_FORCED;
         }
     }
     if (s->round->n_open > 0 && clock_ms() - s->asked_ms < wait_ms) {
         return START_WAITING;
+    }
+    for (size_t i = 0; i < s->round->n; i++) {
+        const struct identify_call *call = &s->round->calls[i];
+
+        log_line(LOG_WARN, "--force-new-cluster: %s has reported no leader: %s",
+                 call->address,
+                 call->response != nullptr ? "it has no data"
+                 : call->error != nullptr  ? call->error
+                                           : "no response in time");
     }
     identify_round_free(s->round);
     s->round = nullptr;

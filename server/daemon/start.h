@@ -44,7 +44,7 @@ enum [[nodiscard]] start_status {
     START_FAILED,
     START_REMOVED,        /* the member was removed from its cluster */
     START_REJECTED,       /* see MARKER_REJECTED */
-    START_HAS_LEADER,     /* --force-new-cluster beside a working cluster */
+    START_NOT_FORCED,     /* --force-new-cluster may cause a split brain */
     START_BEYOND_REPAIR,  /* see DATADIR_BEYOND_REPAIR */
     START_BINARY_TOO_OLD, /* the data needs a newer version of pawl */
 };

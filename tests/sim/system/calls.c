@@ -544,6 +544,11 @@ bool rpc_channel_has_unknown_ca(const struct rpc_channel *ch)
     return false;
 }
 
+const char *rpc_channel_rejection(const struct rpc_channel *)
+{
+    return nullptr;
+}
+
 bool rpc_channel_peer_key(const struct rpc_channel *ch, uint8_t hash[32])
 {
     if (ch->has_peer_key) {
