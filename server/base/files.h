@@ -45,7 +45,7 @@ int files_sync_directory(const char *path);
 int files_rename(const char *from, const char *to);
 /*
  * Write a whole file. After a crash the file is the old or the new one, never a
- * mixture.
+ * mixture, and PATH.new may be left; see claim_remove_temporary_files().
  */
 int files_replace(const char *path, const char *bytes, size_t size);
 /*

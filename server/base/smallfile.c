@@ -73,14 +73,3 @@ int smallfile_write(const char *path, const char *kind, const uint64_t *numbers,
 
     return files_replace(path, line, size);
 }
-
-void smallfile_remove_temporary(const char *path)
-{
-    char *fresh = mem_printf("%s.new", path);
-
-    if (files_exist(fresh)) {
-        /* If this fails, the file stays, which does no harm. */
-        (void)files_remove(fresh);
-    }
-    free(fresh);
-}

@@ -39,7 +39,5 @@ enum smallfile_status smallfile_read(const char *path, const char *kind,
  */
 int smallfile_write(const char *path, const char *kind, const uint64_t *numbers,
                     size_t n);
-/* Remove the temporary file of an interrupted write, before the first write. */
-void smallfile_remove_temporary(const char *path);
 
 #endif

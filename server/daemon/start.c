@@ -670,6 +670,7 @@ static enum start_status open_directory(struct start *s)
     if (error != nullptr) {
         return fail(s, error);
     }
+    claim_remove_temporary_files(o->member_dir);
     /* Start to monitor free disk space, and to manage the disk reserve. */
     s->space = space_new(o->member_dir, o->disk_reserve_bytes);
     snapshots_clean(o->member_dir, space_is_low(s->space));

@@ -356,6 +356,25 @@ void claim_end_restore(const char *data_dir)
     free(path);
 }
 
+/* A pattern such as "*.new" could match an operator's copy of a database. */
+void claim_remove_temporary_files(const char *path)
+{
+    static const char *const names[] = {
+        METADATA_FILE,     BOOTSTRAP_MARKER,   ETCD_MARKER,
+        "addresses",       "diverged",         "init",
+        "peerkey",         "peerkey.copy",     "rejected",
+        "raft.db.rewrite", "state.db.rewrite", "scrub"};
+
+    for (size_t i = 0; i < ARRAY_LENGTH(names); i++) {
+        char *file = mem_printf("%s/%s.new", path, names[i]);
+
+        if (files_exist(file)) {
+            (void)files_remove(file); /* the next start tries again */
+        }
+        free(file);
+    }
+}
+
 void claim_mark(const char *path)
 {
     char *marker = mem_printf("%s/" ETCD_MARKER, path);

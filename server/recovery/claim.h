@@ -65,6 +65,12 @@ char *claim_check_no_restore(const char *data_dir);
 void claim_end_restore(const char *data_dir);
 
 /*
+ * Remove what a crash or a disk error has left of a files_replace() in the
+ * directory, which must be locked. Errors are ignored.
+ */
+void claim_remove_temporary_files(const char *path);
+
+/*
  * Add files that keep etcd from starting in the directory of a member, where it
  * would serve an empty store. A failure is only logged, because a member must
  * be able to start on a full disk. Idempotent.

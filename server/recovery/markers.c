@@ -65,7 +65,6 @@ bool markers_have(const char *member_dir, enum marker marker)
     char *path = mem_printf("%s/%s", member_dir, names[marker]);
     bool exists = files_exist(path);
 
-    smallfile_remove_temporary(path);
     free(path);
     return exists;
 }

@@ -68,7 +68,6 @@ void scrub_resume(struct scrub *s, struct statedb *db)
     char *path = pass_path(s);
     uint64_t n[PASS_NUMBERS];
 
-    smallfile_remove_temporary(path);
     if (smallfile_read(path, PASS_KIND, n, PASS_NUMBERS) == SMALLFILE_OK) {
         const struct statedb_scrub_pass p = {
             .last_revision = (int64_t)n[PASS_LAST],

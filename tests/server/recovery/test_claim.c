@@ -155,6 +155,22 @@ TEST(each_older_version_finds_the_marker_of_the_level_after_its_own)
     ck_assert_int_ne(markers_write_level(".", 5), 0);
 }
 
+TEST(temporary_files_are_removed_but_not_those_of_the_operator)
+{
+    static const char *const temporary[] = {
+        "metadata.new",        "addresses.new",        "bootstrap.new",
+        "raft.db.rewrite.new", "state.db.rewrite.new", "diverged.new"};
+
+    create("metadata");
+    create("state.db.new");
+    for (size_t i = 0; i < ARRAY_LENGTH(temporary); i++) {
+        create(temporary[i]);
+        claim_remove_temporary_files(".");
+        ck_assert_msg(!files_exist(temporary[i]), "%s", temporary[i]);
+    }
+    ck_assert(files_exist("metadata") && files_exist("state.db.new"));
+}
+
 /* _i: the marker is unreadable instead of corrupt. */
 TEST(F6_bootstrap_marker_that_cannot_be_read_is_an_error, .runs = 2)
 {

@@ -1465,30 +1465,6 @@ TEST(interrupted_restore_is_rejected_until_it_is_retried)
     restored_cluster_release(&r);
 }
 
-/*
- * The next start may have no marker to write, so it would not overwrite these
- * files.
- */
-TEST(partly_written_marker_files_are_removed_at_the_start)
-{
-    static const char *const names[] = {"raft.db.rewrite.new",
-                                        "state.db.rewrite.new", "diverged.new"};
-
-    corrupt_dir_make();
-    for (size_t i = 0; i < ARRAY_LENGTH(names); i++) {
-        char *path = corrupt_dir_path(names[i]);
-        FILE *f = fopen(path, "w");
-
-        ck_assert_ptr_nonnull(f);
-        ck_assert_int_eq(fclose(f), 0);
-        free(path);
-    }
-    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
-    for (size_t i = 0; i < ARRAY_LENGTH(names); i++) {
-        ck_assert(!corrupt_dir_exists(names[i]));
-    }
-}
-
 int main(void)
 {
     return suite_run(nullptr, teardown);

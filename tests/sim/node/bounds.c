@@ -156,7 +156,7 @@ static bool is_allowed_file(const struct process *p, const char *name)
     /*
      * A disk error may have prevented its removal; the next start tries again.
      */
-    return is_unfinished(name) &&
+    return is_unfinished(name) && disk_errors(p->disk) > 0 &&
            disk_file_size(p->disk, name) < STATEDB_PAGE_BYTES;
 }
 
