@@ -428,7 +428,7 @@ static size_t put_body(struct h2 *c, uint8_t *out)
     uint8_t *body = out + h->head.size + 2 * (size_t)FRAMING_BYTES;
     bool more;
     size_t size = h2_take_output(h->stream, body, h2_write_bytes_max(c), &more);
-    size_t n = 0;
+    size_t taken = size, n = 0;
     char line[24];
 
     if (!h->has_started) {
@@ -456,7 +456,7 @@ static size_t put_body(struct h2 *c, uint8_t *out)
     }
     if (!more) {
         finish_response(c);
-    } else if (size > 0) {
+    } else if (taken > 0) {
         h2_mark_dirty(c); /* flush again, because more output may be ready */
     }
     return n;

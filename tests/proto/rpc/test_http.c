@@ -110,6 +110,18 @@ static void setup_large(void)
     start(3600000);
 }
 
+/* A test can skip this timeout a few times, and TCP does not apply it first. */
+static void setup_skipping(void)
+{
+    start(120000);
+}
+
+static void release(void)
+{
+    raw_close(&raw);
+    world_release(&w);
+}
+
 static void teardown(void)
 {
     struct result r = {};
@@ -117,8 +129,7 @@ static void teardown(void)
     world_unary(&w, &r, "/test.T/Echo", "alive", 0);
     ck_assert_int_eq(r.code, GRPC_OK);
     result_release(&r);
-    raw_close(&raw);
-    world_release(&w);
+    release();
 }
 
 static void write_text(const char *text)
@@ -261,6 +272,65 @@ TEST(pipelined_requests_are_served_in_order)
               memmem(raw.input.data, raw.input.size, "POST /2  b", 10));
 }
 
+/* _i: the body would need several writes. */
+TEST(response_to_head_has_no_body_before_the_next_response, .runs = 2,
+     .setup = setup_large)
+{
+    write_text(_i == 0 ? "HEAD /a" : "HEAD /large");
+    write_text(" HTTP/1.1\r\n\r\nGET /next HTTP/1.1\r\n\r\n");
+    raw_until(&raw, received("GET /next  "));
+    ck_assert(received("GMT\r\n\r\n" OK));
+}
+
+TEST(request_inherits_nothing_from_the_one_before_it)
+{
+    char *text = mem_printf("POST /a HTTP/1.1\r\nHost: h\r\nY: %03000d\r\n"
+                            "Content-Length: 1\r\n\r\nb",
+                            0);
+
+    for (int i = 0; i < 3; i++) {
+        write_text(text);
+        check_response(OK "Content-Length: 10\r\n\r\nPOST /a  b");
+        raw.input.size = 0;
+    }
+    free(text);
+}
+
+/* The rest of a rejected request must not be taken for another request. */
+TEST(nothing_is_served_after_the_last_response, .runs = 2)
+{
+    write_text(_i == 0 ? "GET /a HTTP/1.1\r\nConnection: close\r\n\r\n"
+                       : "GET /a HTTP/1.1\r\nHost: a\r\nHost: b\r\n\r\n");
+    write_text("GET /hold HTTP/1.1\r\n\r\n");
+    raw_until(&raw, raw.eof);
+    ck_assert_ptr_null(held);
+}
+
+static void on_drained(void *is_drained)
+{
+    *(bool *)is_drained = true;
+}
+
+/* _i: a request is in progress. */
+TEST(drain_closes_a_connection_once_it_has_no_request, .runs = 2,
+     .teardown = release)
+{
+    bool is_drained = false;
+
+    write_text(_i == 0 ? "GET /a" : "GET /hold");
+    write_text(" HTTP/1.1\r\n\r\n");
+    raw_until(&raw, held != nullptr || n_closed == 1);
+    rpc_server_drain(w.server, on_drained, &is_drained);
+    if (held != nullptr) {
+        raw_iteration(&raw);
+        respond(held, "last", 4);
+        raw_until(&raw, received(CLOSE "\r\nlast"));
+    }
+    raw_until(&raw, raw.eof);
+    shutdown(raw.fd, SHUT_RDWR);
+    world_wait(&w, &is_drained);
+}
+
 TEST(client_that_disconnects_ends_its_request)
 {
     write_text("GET /hold HTTP/1.1\r\n\r\n");
@@ -370,18 +440,26 @@ TEST(empty_timeout_in_the_first_header_gets_400)
     raw_until(&raw, received("HTTP/1.1 400 "));
 }
 
-TEST(headers_above_the_limit_get_431)
+/* A long text goes between the two parts. */
+static const char *const large_heads[][2] = {
+    {"GET /", " HTTP/1.1\r\n\r\n"},
+    {"GET / HTTP/1.1\r\nX", ": y\r\n\r\n"},
+    {"GET / HTTP/1.1\r\nX: ", "\r\n\r\n"},
+};
+
+TEST(url_or_header_above_the_limit_gets_431, .runs = ARRAY_LENGTH(large_heads))
 {
-    char *text = mem_printf("GET / HTTP/1.1\r\nX: %05000d\r\n\r\n", 0);
+    char *text =
+        mem_printf("%s%05000d%s", large_heads[_i][0], 0, large_heads[_i][1]);
 
     write_text(text);
     raw_until(&raw, received("HTTP/1.1 431 "));
     free(text);
 }
 
-TEST(headers_without_an_end_get_431)
+TEST(url_or_header_without_an_end_gets_431, .runs = ARRAY_LENGTH(large_heads))
 {
-    char *text = mem_printf("GET / HTTP/1.1\r\nX: %020000d", 0);
+    char *text = mem_printf("%s%020000d", large_heads[_i][0], 0);
 
     write_text(text);
     raw_until(&raw, raw.eof);
@@ -410,6 +488,50 @@ TEST(client_that_does_not_read_is_closed)
     setsockopt(raw.fd, SOL_SOCKET, SO_RCVBUF, &small, sizeof(small));
     write_text("GET /large HTTP/1.1\r\n\r\n");
     world_until(&w, n_closed == 1);
+}
+
+TEST(server_itself_closes_a_client_that_does_not_read, .setup = setup_skipping)
+{
+    write_text("GET /large HTTP/1.1\r\n\r\n");
+    for (int i = 0; i < 20; i++) {
+        world_iteration(&w);
+    }
+    ck_assert_int_eq(n_closed, 0);
+    for (int i = 0; i < 10 && n_closed == 0; i++) {
+        test_clock_advance((int64_t)w.limits.client_timeout_ms);
+        world_iteration(&w);
+    }
+    ck_assert_int_eq(n_closed, 1);
+}
+
+TEST(client_that_pauses_keeps_its_connection_until_the_timeout,
+     .setup = setup_skipping)
+{
+    write_text("GET /large HTTP/1.1\r\n\r\n");
+    for (int i = 0; i < 100; i++) {
+        world_iteration(&w);
+    }
+    /* The server checks twice in each timeout. */
+    test_clock_advance((int64_t)w.limits.client_timeout_ms / 2);
+    world_iteration(&w);
+    raw_until(&raw, raw.eof || raw.input.size > LARGE_BYTES);
+    ck_assert(!raw.eof);
+}
+
+TEST(body_may_take_longer_than_the_timeout_while_it_arrives,
+     .setup = setup_skipping)
+{
+    write_text("POST / HTTP/1.1\r\nContent-Length: 9\r\n\r\n");
+    for (int i = 0; i < 4; i++) {
+        write_text("a");
+        raw_iteration(&raw);
+        raw_iteration(&raw);
+        test_clock_advance((int64_t)w.limits.client_timeout_ms / 2);
+        raw_iteration(&raw);
+    }
+    ck_assert_uint_eq(raw.input.size, 0);
+    test_clock_advance((int64_t)w.limits.client_timeout_ms);
+    raw_until(&raw, received("HTTP/1.1 408 "));
 }
 
 int main(void)
