@@ -389,7 +389,11 @@ TEST(server_survives_random_bytes, .runs = 16)
     raw_until(&raw, raw.eof);
 }
 
-TEST(deeply_nested_messages_are_rejected)
+/* These are unknown fields of each wire type. None may end the depth check. */
+static const char *const first_fields[] = {"", "\x78\x01", "\x79zzzzzzzz",
+                                           "\x7a\x01z", "\x7dzzzz"};
+
+TEST(deeply_nested_messages_are_rejected, .runs = ARRAY_LENGTH(first_fields))
 {
     enum { DEPTH = 100000 };
     struct buffer b = {};
@@ -416,6 +420,9 @@ TEST(deeply_nested_messages_are_rejected)
         *--at = tag;
         size += n + 1;
     }
+    at -= strlen(first_fields[_i]);
+    memcpy(at, first_fields[_i], strlen(first_fields[_i]));
+    size += strlen(first_fields[_i]);
     rpc_server_add(w.server, &deep, 1, &w);
     raw_close(&raw);
     raw_open(&raw, &w);

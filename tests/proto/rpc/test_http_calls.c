@@ -1,0 +1,295 @@
+/*
+ * test_http_calls.c - methods that are called over HTTP/1: the framing of
+ * streamed responses, and the limits and ends of such calls.
+ *
+ * The target is the method's path, and each part of the body is the key of one
+ * message. The response has each key, and then the status in brackets.
+ */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+
+#include "proto/h2/grpc.h"
+#include "proto/rpc/http.h"
+#include "tests/proto/rpc/raw_client.h"
+#include "tests/suite.h"
+
+#define TIMEOUT_MS 120000
+
+static struct world w;
+static struct raw raw;
+static struct budget memory;
+static bool has_finished;
+static enum grpc_code final_code;
+
+/* ---- the server ---------------------------------------------------------- */
+
+static void on_request(struct rpc_call *c)
+{
+    has_finished = false;
+    if (!rpc_http_call(c, rpc_http_target(c))) {
+        rpc_http_respond(c, 404, nullptr, 0, nullptr, 0);
+    }
+}
+
+static void on_data(struct rpc_call *c, const uint8_t *data, size_t size)
+{
+    struct buffer message = {};
+
+    raw_message(&message, (const char *)data, size, 2);
+    memset(message.data, 0xff, GRPC_PREFIX_BYTES); /* this is free space */
+    rpc_http_message(c, message.data, message.size);
+    buffer_release(&message);
+}
+
+static void on_start(struct rpc_call *c)
+{
+    rpc_http_start(c, nullptr, 0);
+}
+
+static void on_finish(struct rpc_call *c, enum grpc_code code, const char *text)
+{
+    has_finished = true;
+    final_code = code;
+    if (rpc_call_queued(c) > 0 || w.held == c || w.n_half_closed > 0) {
+        rpc_http_end(c);
+    } else {
+        rpc_http_respond(c, 400, nullptr, 0, text, strlen(text));
+    }
+}
+
+/* Writes the key of one message, or the status after the last. */
+static size_t translate(struct rpc_call *c, uint8_t *text, size_t size,
+                        bool *more)
+{
+    Etcdserverpb__RangeResponse *m;
+    struct slice head, tail;
+    struct buffer packed = {};
+
+    if (!rpc_http_peek(c, &head, &tail)) {
+        *more = !has_finished;
+        return *more ? 0
+                     : (size_t)snprintf((char *)text, size, "[%d]", final_code);
+    }
+    buffer_append(&packed, head.data, head.size);
+    buffer_append(&packed, tail.data, tail.size);
+    m = etcdserverpb__range_response__unpack(nullptr, packed.size, packed.data);
+    ck_assert_ptr_nonnull(m);
+    ck_assert_uint_le(m->kvs[0]->key.len, size);
+    size = m->kvs[0]->key.len;
+    memcpy(text, m->kvs[0]->key.data, size);
+    etcdserverpb__range_response__free_unpacked(m, nullptr);
+    buffer_release(&packed);
+    rpc_http_skip(c);
+    *more = true;
+    return size;
+}
+
+static const struct rpc_http http = {
+    .protocol = &h2_http1,
+    .on_request = on_request,
+    .on_data = on_data,
+    .on_end = rpc_http_half_close,
+    .on_start = on_start,
+    .on_finish = on_finish,
+    .translate = translate,
+};
+
+static void setup(void)
+{
+    world_init(&w);
+    memory = (struct budget){.max = (size_t)64 << 20};
+    w.limits.memory = &memory;
+    w.limits.client_timeout_ms = TIMEOUT_MS;
+    world_start(&w);
+    rpc_server_set_http(w.server, &http, nullptr);
+    raw_connect(&raw, &w);
+}
+
+static void teardown(void)
+{
+    raw_close(&raw);
+    world_release(&w);
+    ck_assert_uint_eq(memory.used, 0);
+}
+
+/* ---- the client ---------------------------------------------------------- */
+
+static void write_text(const char *text)
+{
+    raw_write(&raw, text, strlen(text));
+}
+
+static bool received(const char *text)
+{
+    return raw.input.size >= strlen(text) &&
+           memmem(raw.input.data, raw.input.size, text, strlen(text)) !=
+               nullptr;
+}
+
+/* Check that exactly this follows the head of the response. */
+static void check_body(const char *expected)
+{
+    size_t size = strlen(expected), start;
+
+    raw_until(&raw, received("\r\n\r\n"));
+    start = (size_t)((uint8_t *)memmem(raw.input.data, raw.input.size,
+                                       "\r\n\r\n", 4) +
+                     4 - raw.input.data);
+    raw_until(&raw, raw.input.size >= start + size);
+    ck_assert_uint_eq(raw.input.size, start + size);
+    ck_assert(memcmp(raw.input.data + start, expected, size) == 0);
+}
+
+static void open_chat(const char *headers)
+{
+    write_text("POST /test.T/Chat HTTP/1.1\r\nTransfer-Encoding: chunked\r\n");
+    write_text(headers);
+    write_text("\r\n1\r\na\r\n");
+    check_body("1\r\na\r\n");
+}
+
+/* ---- framing ------------------------------------------------------------- */
+
+#define LIST "POST /test.T/List HTTP/1.1\r\nContent-Length: 2\r\n\r\nab"
+#define LIST_BODY "2\r\nab\r\n2\r\nab\r\n3\r\n[0]\r\n0\r\n\r\n"
+
+TEST(each_response_on_a_connection_has_its_own_framing)
+{
+    for (int i = 0; i < 2; i++) {
+        write_text(LIST);
+        check_body(LIST_BODY);
+        ck_assert(received("Transfer-Encoding: chunked\r\n"));
+        raw.input.size = 0;
+        write_text("GET /unknown HTTP/1.1\r\n\r\n");
+        check_body("");
+        ck_assert(received("Content-Length: 0\r\n") && !received("chunked"));
+        raw.input.size = 0;
+    }
+}
+
+TEST(stream_for_http_1_0_ends_with_the_connection_despite_keep_alive)
+{
+    write_text("POST /test.T/List HTTP/1.0\r\nConnection: keep-alive\r\n"
+               "Content-Length: 2\r\n\r\nab");
+    raw_until(&raw, raw.eof);
+    check_body("abab[0]");
+    ck_assert(received("Connection: close\r\n") && !received("Content-Length"));
+}
+
+TEST(idle_stream_sends_no_empty_chunk_and_outlasts_the_timeout)
+{
+    open_chat("");
+    for (int i = 0; i < 3; i++) {
+        test_clock_advance(TIMEOUT_MS);
+        raw_iteration(&raw);
+    }
+    write_text("1\r\nb\r\n0\r\n\r\n");
+    check_body("1\r\na\r\n1\r\nb\r\n3\r\n[0]\r\n0\r\n\r\n");
+}
+
+TEST(stream_begins_only_after_a_body_of_known_length)
+{
+    write_text("POST /test.T/Chat HTTP/1.1\r\nContent-Length: 2\r\n\r\na");
+    raw_until(&raw, w.held != nullptr);
+    raw_iteration(&raw);
+    ck_assert_uint_eq(raw.input.size, 0);
+    write_text("b");
+    check_body("1\r\na\r\n1\r\nb\r\n3\r\n[0]\r\n0\r\n\r\n");
+}
+
+TEST(message_with_a_shared_tail_is_translated_whole)
+{
+    static const uint8_t count[] = {4 << 3, 1}; /* RangeResponse.count */
+    /* These begin RangeResponse.kvs of 5003 bytes, and its key of 5000. */
+    static const uint8_t tags[] = {2 << 3 | 2, 0x8b, 0x27,
+                                   1 << 3 | 2, 0x88, 0x27};
+    char *key = mem_printf("%05000d", 1);
+    char *body = mem_printf("1\r\na\r\n1388\r\n%s\r\n1388\r\n%s\r\n", key, key);
+    struct buffer b = {};
+    struct shared *shared;
+
+    buffer_append(&b, tags, sizeof(tags));
+    buffer_append(&b, key, strlen(key));
+    shared = shared_new(&b);
+    open_chat("");
+    for (int i = 0; i < 2; i++) {
+        memcpy(rpc_call_reserve_with_tail(w.held, sizeof(count),
+                                          shared_bytes(shared), shared),
+               count, sizeof(count));
+    }
+    check_body(body);
+    shared_release(shared);
+    free(body);
+    free(key);
+}
+
+/* ---- the end of a call --------------------------------------------------- */
+
+TEST(deadline_ends_a_stream_with_its_status)
+{
+    open_chat("Grpc-Timeout: 5S\r\n");
+    test_clock_advance(5000);
+    check_body("1\r\na\r\n3\r\n[4]\r\n0\r\n\r\n");
+    ck_assert_int_eq(w.n_closed, 1);
+}
+
+TEST(malformed_chunk_ends_a_stream_without_a_second_response)
+{
+    open_chat("");
+    write_text("x\r\n");
+    raw_until(&raw, w.n_closed == 1);
+    raw_until(&raw, raw.eof);
+    check_body("1\r\na\r\n");
+}
+
+/* Without its last chunk, the client knows that the response is incomplete. */
+TEST(message_beyond_the_share_closes_the_connection)
+{
+    open_chat("");
+    ck_assert_ptr_null(rpc_call_reserve(w.held, memory.max));
+    raw_until(&raw, raw.eof);
+    check_body("1\r\na\r\n");
+    ck_assert_int_eq(w.n_closed, 1);
+}
+
+TEST(stream_whose_body_stays_incomplete_times_out)
+{
+    write_text("POST /test.T/Chat HTTP/1.1\r\nContent-Length: 2\r\n\r\na");
+    raw_until(&raw, w.held != nullptr);
+    test_clock_advance(TIMEOUT_MS);
+    raw_until(&raw, raw.eof);
+    check_body("408 Request Timeout\n");
+    ck_assert(!received("200 OK"));
+    ck_assert_int_eq(w.n_closed, 1);
+}
+
+TEST(client_that_disconnects_within_its_body_ends_the_call)
+{
+    open_chat("");
+    shutdown(raw.fd, SHUT_WR);
+    raw_until(&raw, w.n_closed == 1);
+}
+
+TEST(error_says_that_a_request_which_no_handler_got_was_not_applied)
+{
+    write_text("POST /test.T/Echo HTTP/1.1\r\n\r\n");
+    raw_until(&raw, received("no request message"));
+    ck_assert(received("grpc-metadata-pawl-outcome: not-applied\r\n"));
+}
+
+TEST(client_beyond_its_share_is_closed_if_it_pipelines_a_request)
+{
+    write_text("POST /test.T/Hold HTTP/1.1\r\nContent-Length: 1\r\n\r\na");
+    raw_until(&raw, w.held != nullptr);
+    ck_assert(!rpc_call_charge(w.held, memory.max / 2));
+    write_text(LIST);
+    raw_until(&raw, raw.eof);
+    ck_assert_int_eq(w.n_closed, 1);
+}
+
+int main(void)
+{
+    return suite_run(setup, teardown);
+}
