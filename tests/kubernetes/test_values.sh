@@ -55,6 +55,9 @@ check "a user that is listed twice is deleted once" \
     prints_exactly 'user provision a b, user delete a, user delete b' \
     objects Job "$removal"'.spec.template.spec
         | .initContainers + .containers | map(.args | join(" ")) | join(", ")'
+render --set 'users.a=null,removedUsers={a}' --set-json 'users.b={}'
+check "a null user gets no certificate, but one without permissions does" \
+    objects Secret 'map(.metadata.name | select(test("-user-"))) | sort == ["pawl-user-b", "pawl-user-root"]'
 check "the values of an older chart, which lack removedUsers, are accepted" render --set removedUsers=null
 
 # selected FILTER prints what these selectors of the NetworkPolicy match: the components of the

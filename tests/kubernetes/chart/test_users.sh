@@ -41,11 +41,13 @@ step "the upgrade is rolled back" helm rollback pawl
 check "the user is back" ctl_as app20 put /app20/k v
 check "so is the permission" ctl_as both put /both/k v
 
+# The failed upgrade has left its null in the values that Helm has saved.
+step "the users' file is passed again" upgrade -f users.yaml
 step "the guide adds a user" follow_the_document Users
 fetch_user shop
 step "the guide deletes it" follow_the_document Users 2
 check "its certificate no longer works" fails ctl_as shop put /shop/k v
-step "an upgrade succeeds although the removed user is gone" upgrade
+step "the command succeeds again, although the user is gone" follow_the_document Users 2
 step "the user is added again" upgrade -f users.yaml --set-json 'removedUsers=[]'
 fetch_user shop
 step "the release is rolled back to values that remove the user" helm rollback pawl

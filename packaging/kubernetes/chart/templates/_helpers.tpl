@@ -17,6 +17,16 @@ app.kubernetes.io/name: pawl
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
+{{/* The users, as JSON. Helm keeps the null of `--set users.NAME=null` if the command is repeated,
+     or if an earlier attempt has failed. */}}
+{{- define "pawl.users" -}}
+{{- $users := dict }}
+{{- range $user, $permissions := .Values.users }}
+{{- if kindIs "map" $permissions }}{{ $_ := set $users $user $permissions }}{{ end }}
+{{- end }}
+{{- toJson $users }}
+{{- end }}
+
 {{/* The labels of the pods of one component. The argument is (list $ COMPONENT). */}}
 {{- define "pawl.selector" -}}
 {{ include "pawl.labels" (first .) }}

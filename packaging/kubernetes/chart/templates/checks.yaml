@@ -1,20 +1,21 @@
 {{- /* Validation for which values.schema.json cannot give a useful error. Creates no objects. */}}
 {{- $name := include "pawl.name" . }}
+{{- $users := include "pawl.users" . | fromJson }}
 {{- $voters := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- if gt (len $name) 36 }}
 {{- fail (printf "the name %s is longer than 36 characters; choose a shorter release name" $name) }}
 {{- end }}
-{{- if and .Values.users (not .Values.tls.enabled) }}
+{{- if and $users (not .Values.tls.enabled) }}
 {{- fail "users requires tls.enabled, because a user is identified by its certificate" }}
 {{- end }}
 {{- /* With --reuse-values, a release of an older chart has no removedUsers. */}}
 {{- $removed := .Values.removedUsers | default list }}
-{{- $listed := concat (keys (.Values.users | default dict)) $removed }}
+{{- $listed := concat (keys $users) $removed }}
 {{- if has "root" $listed }}
 {{- fail "users and removedUsers must not list root: that user always exists, and has all permissions" }}
 {{- end }}
 {{- range $removed }}
-{{- if hasKey $.Values.users . }}
+{{- if hasKey $users . }}
 {{- fail (printf "the user %s is in both users and removedUsers. To delete it, upgrade with --reset-then-reuse-values --set users.%s=null. To keep it, take it out of removedUsers, or empty that list with --set-json 'removedUsers=[]'" . .) }}
 {{- end }}
 {{- end }}

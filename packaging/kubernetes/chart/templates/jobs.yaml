@@ -1,5 +1,6 @@
 {{- /* Each command of these jobs is idempotent, so a failed job can simply be retried. */}}
 {{- $name := include "pawl.name" . }}
+{{- $users := include "pawl.users" . | fromJson }}
 {{- $urls := printf "--peer-urls=http://%s%%s-{}.%s:2380" $name (include "pawl.domain" .) }}
 {{- $voters := list "member" "scale" (toString .Values.replicas) (printf $urls "") }}
 {{- $replicas := list "member" "scale" (toString .Values.readReplicas) (printf $urls "-replica") "--learner" }}
@@ -47,9 +48,9 @@ spec:
   template: {{- $pod | nindent 4 }}
 {{- end }}
 
-{{- if .Values.users }}
-{{- $words := concat (list "user" "provision" "root") (keys .Values.users | sortAlpha) }}
-{{- range $user, $permissions := .Values.users }}
+{{- if $users }}
+{{- $words := concat (list "user" "provision" "root") (keys $users | sortAlpha) }}
+{{- range $user, $permissions := $users }}
 {{- /* A role has one permission per prefix, so a prefix that is in two lists gets readwrite. */}}
 {{- $grants := dict }}
 {{- range $access, $prefixes := $permissions }}

@@ -1,4 +1,5 @@
 {{- $name := include "pawl.name" . }}
+{{- $users := include "pawl.users" . | fromJson }}
 {{- $members := list }}
 {{- range until (int .Values.replicas) }}
 {{- $members = append $members (printf "%s-%d=http://%s-%d.%s:2380" $name . $name . (include "pawl.domain" $)) }}
@@ -14,7 +15,7 @@ data:
   # Only the chart's hook reads these two values, to learn the counts before a change.
   replicas: {{ quote .Values.replicas }}
   readReplicas: {{ quote .Values.readReplicas }}
-  {{- with .Values.users }}
+  {{- with $users }}
   # The next upgrade must list each of these users in `users` or in `removedUsers`.
   users: {{ keys . | sortAlpha | join "," | quote }}
   {{- end }}

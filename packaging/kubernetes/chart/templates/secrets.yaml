@@ -1,4 +1,5 @@
 {{- $name := include "pawl.name" . }}
+{{- $users := include "pawl.users" . | fromJson }}
 {{- $namespace := .Release.Namespace }}
 
 {{- if .Values.createSecrets }}
@@ -26,7 +27,7 @@ data:
 {{- end }}
 {{- /* The members' common name contains a dot, so it cannot collide with a user name. */}}
 {{- $certificates := list (dict "end" "-tls" "name" "pawl.member" "hosts" $hosts) }}
-{{- range append (keys .Values.users | sortAlpha) "root" }}
+{{- range append (keys $users | sortAlpha) "root" }}
 {{- $certificates = append $certificates (dict "end" (printf "-user-%s" .) "name" . "hosts" list) }}
 {{- end }}
 
