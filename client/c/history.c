@@ -126,8 +126,9 @@ static void *revision_convert(const void *m)
     return to;
 }
 
-enum pawl_status pawl_revision_at(struct pawl *p, int64_t time_s,
-                                  struct pawl_revision_result **result)
+enum pawl_status pawl_key_revision_at(struct pawl *p, struct pawl_bytes key,
+                                      int64_t time_s,
+                                      struct pawl_revision_result **result)
 {
     Pawl__V1__RevisionAtRequest m = PAWL__V1__REVISION_AT_REQUEST__INIT;
     const struct request r = {
@@ -137,7 +138,14 @@ enum pawl_status pawl_revision_at(struct pawl *p, int64_t time_s,
     };
 
     m.time = time_s;
+    m.key = (ProtobufCBinaryData){key.size, (uint8_t *)(uintptr_t)key.data};
     return explain_unsupported(p, call_run_into(p, &r, result));
+}
+
+enum pawl_status pawl_revision_at(struct pawl *p, int64_t time_s,
+                                  struct pawl_revision_result **result)
+{
+    return pawl_key_revision_at(p, pawl_text(""), time_s, result);
 }
 
 /* ---- compaction ---------------------------------------------------------- */

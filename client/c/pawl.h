@@ -633,6 +633,12 @@ struct pawl_revision_result {
 PAWL_API enum pawl_status
 pawl_revision_at(struct pawl *p, int64_t time_s,
                  struct pawl_revision_result **result);
+/* The same for reading one key, or the keys that begin with it, which the user
+ * must be allowed to read. Under a retained prefix ('pawlctl retention add'),
+ * the time may be as old as the history of that prefix. */
+PAWL_API enum pawl_status
+pawl_key_revision_at(struct pawl *p, struct pawl_bytes key, int64_t time_s,
+                     struct pawl_revision_result **result);
 
 /*
  * Remove all revisions before the given one, so that they cannot be read any

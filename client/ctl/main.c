@@ -36,6 +36,7 @@ static const struct {
     {ctl_lock_subcommands, "locks and elections"},
     {ctl_guard_subcommands, nullptr},
     {ctl_history_subcommands, "history and configuration"},
+    {ctl_retention_subcommands, nullptr},
     {ctl_export_subcommands, nullptr},
     {ctl_import_subcommands, nullptr},
     {ctl_lease_subcommands, "leases"},

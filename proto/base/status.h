@@ -304,7 +304,15 @@ enum status_class {
     X(BACKUP_FAILED, UNAVAILABLE, BUSY, "pawl: backup failed")                 \
     X(DATA_FILES_LOST, UNAVAILABLE, BUSY,                                      \
       "pawl: not applied: this member's data files were deleted or moved; "    \
-      "see 'pawlctl doctor'")
+      "see 'pawlctl doctor'")                                                  \
+    X(INVALID_RETENTION_PREFIX, INVALID_ARGUMENT, REJECTED,                    \
+      "pawl: a retained prefix must be 1 to 1024 bytes long")                  \
+    X(RETENTION_OVERLAP, FAILED_PRECONDITION, REJECTED,                        \
+      "pawl: the prefix overlaps a retained prefix")                           \
+    X(TOO_MANY_RETAINED, FAILED_PRECONDITION, REJECTED,                        \
+      "pawl: too many retained prefixes (the limit is 64)")                    \
+    X(NOT_RETAINED, NOT_FOUND, REJECTED,                                       \
+      "pawl: the prefix is not retained; see 'pawlctl retention list'")
 
 #define STATUS_ENUM(name, code, class, text) ST_##name,
 enum [[nodiscard]] status { STATUS_TABLE(STATUS_ENUM) STATUS_COUNT };

@@ -41,12 +41,13 @@ extern const char *const etcdfile_buckets[BUCKET_COUNT];
 /* Keys of the bucket meta. */
 #define ETCDFILE_COMPACTED "finishedCompactRev"
 #define ETCDFILE_COMPACTING "scheduledCompactRev"
-/* Keys of the bucket pawl; the last three are prefixes of keys. */
+/* Keys of the bucket pawl; the last four are prefixes of keys. */
 #define ETCDFILE_CLUSTER_ID "backup/cluster-id"
 #define ETCDFILE_FORMAT "backup/format"
 #define ETCDFILE_STALE "backup/stale"
 #define ETCDFILE_LEVEL "cluster-level/"
 #define ETCDFILE_GUARD "guard/"
+#define ETCDFILE_RETENTION "retention/"
 #define ETCDFILE_REVMETA "stamp/" /* the name in existing backups */
 
 /*

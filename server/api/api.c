@@ -129,6 +129,7 @@ void api_serve(struct api *api, struct rpc_server *server)
         {&kv_service, nullptr},
         {&guard_service, nullptr},
         {&history_service, nullptr},
+        {&retention_service, nullptr},
         {&lease_service, &api->keep_alives},
         {&pawl_lease_service, &api->keep_alives},
         {&cluster_service, nullptr},

@@ -27,6 +27,11 @@
 
 /* ---- Changes ------------------------------------------------------------- */
 
+static int64_t compacted_of(const struct kv *kv, struct slice key)
+{
+    return kv_compacted_in(kv, key, (struct slice){});
+}
+
 /*
  * Sets *change to the last change of key before the revision "before", and *sub
  * to its position within its revision. Returns false if there is no such
@@ -37,13 +42,14 @@ static bool find_change(const struct service *s, struct slice key,
                         int64_t before, Pawl__V1__Change *change, uint32_t *sub)
 {
     const struct kv *kv = applier_kv(s->applier);
+    int64_t compacted = compacted_of(kv, key);
     struct revmeta_record record;
 
     pawl__v1__change__init(change);
     change->deleted =
         !kv_find_previous(kv, key, before, &change->revision, sub);
-    if (change->revision == 0 || before <= kv_compacted(kv) ||
-        (change->deleted && change->revision <= kv_compacted(kv))) {
+    if (change->revision == 0 || before <= compacted ||
+        (change->deleted && change->revision <= compacted)) {
         return false;
     }
     record = revmeta_find(applier_revmeta(s->applier), change->revision);
@@ -62,7 +68,7 @@ static void add_change(struct cursor *cursor, const struct kv *kv,
                        struct slice key, const Pawl__V1__Change *change,
                        uint32_t sub)
 {
-    int64_t compacted = kv_compacted(kv);
+    int64_t compacted = compacted_of(kv, key);
     Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
     const struct kv_read read = {
         .rq = &range,
@@ -140,16 +146,19 @@ static void on_changes(struct rpc_call *c, const void *m)
     uint32_t n = 0;
 
     pawl__v1__changes_response__init(head);
-    head->compact_revision = kv_compacted(kv) > 0 ? kv_compacted(kv) : 0;
-    head->compact_time =
-        revmeta_find(applier_revmeta(s->applier), head->compact_revision)
-            .time_s;
+    head->compact_revision = MAX(compacted_of(kv, slice_of(rq->key)), 0);
     page.cursor = response_start(c, &head->base, &head->header, newest, false);
     head->more = !add_changes(&page, slice_of(rq->key), 0);
     while (!head->more && n < MIN(rq->n_next_keys, PAGE_CHANGES_MAX) &&
            add_all_changes(&page, slice_of(rq->next_keys[n]), n + 1)) {
+        head->compact_revision =
+            MAX(head->compact_revision,
+                compacted_of(kv, slice_of(rq->next_keys[n])));
         head->next_listed = ++n;
     }
+    head->compact_time =
+        revmeta_find(applier_revmeta(s->applier), head->compact_revision)
+            .time_s;
     response_charge_work(s, page.work);
     response_charge_memory(c);
 }
@@ -189,6 +198,21 @@ static void fail_as_compacted(struct rpc_call *c, int64_t oldest, time_t time_s)
             format_time(c, time_s), oldest));
 }
 
+/* Fails for a time from the revision `found` until the recovery after it. */
+static void fail_as_lost(struct rpc_call *c, int64_t found)
+{
+    const struct revmeta *revmeta = applier_revmeta(service_of(c)->applier);
+    const struct revmeta_record before = revmeta_find(revmeta, found);
+
+    service_fail(
+        c, ST_COMPACTED,
+        arena_printf(rpc_call_arena(c),
+                     "pawl: a recovery may have lost changes at the requested "
+                     "time; choose a time before %s, or from %s on",
+                     format_time(c, before.time_s),
+                     format_time(c, revmeta_find(revmeta, found + 1).time_s)));
+}
+
 /*
  * Returns the present time and uptime. Clients ask about the past, so a
  * requested time that is later than this member's clock replaces that clock,
@@ -211,7 +235,7 @@ static void on_revision_at(struct rpc_call *c, const void *m)
     const struct revmeta *revmeta = applier_revmeta(s->applier);
     const struct kv *kv = applier_kv(s->applier);
     Pawl__V1__RevisionAtResponse rs = PAWL__V1__REVISION_AT_RESPONSE__INIT;
-    int64_t oldest = kv_compacted(kv);
+    int64_t oldest = compacted_of(kv, slice_of(rq->key));
     const struct revmeta_record now = present(s, rq->time);
     int64_t found;
 
@@ -231,6 +255,10 @@ static void on_revision_at(struct rpc_call *c, const void *m)
     }
     if (found < oldest) {
         fail_as_compacted(c, oldest, revmeta_find(revmeta, oldest).time_s);
+        return;
+    }
+    if (retention_precedes_loss(kv_retention(kv), found)) {
+        fail_as_lost(c, found);
         return;
     }
     rs.header = service_header(c, kv_revision(kv));

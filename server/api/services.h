@@ -8,7 +8,7 @@
 #include "server/request/method.h"
 
 extern const struct method_table kv_service, guard_service, history_service,
-    cluster_service;
+    retention_service, cluster_service;
 
 /* The validation function and the handler of Txn. They are defined in txn.c,
  * and listed in the method table of kv.c. */

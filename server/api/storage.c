@@ -50,7 +50,8 @@ struct storage_call {
     int64_t compacted; /* the compacted revision at the hash's start */
     /* statedb_generation() when the hash was started, to detect a change. */
     uint64_t generation;
-    bool of_all; /* the call is Hash, not HashKV */
+    uint64_t n_retention_changes; /* the same for the retained prefixes */
+    bool of_all;                  /* the call is Hash, not HashKV */
 
     uint64_t end_ms; /* clock_ms() at which Defragment responds at the latest */
 
@@ -261,20 +262,25 @@ static void respond_hash(struct storage_call *t)
     rpc_call_reply(c, of_all ? &all.base : &kv.base);
 }
 
-/* Restarts the hash after a compaction or an installed snapshot, because rows
- * that it includes may have been removed. Returns false if it has ended the
- * call, because the requested revision was compacted. */
+/* Restarts the hash after a compaction, also of a retained prefix, or an
+ * installed snapshot, because rows that it includes may have been removed.
+ * Returns false if it has ended the call, because the requested revision was
+ * compacted. */
 static bool check_hash(struct storage_call *t)
 {
     const struct service *s = t->service;
     int64_t compacted = kv_compacted(applier_kv(s->applier));
     uint64_t generation = statedb_generation(s->config.statedb);
+    uint64_t n_retention_changes =
+        kv_retention(applier_kv(s->applier))->n_changes;
 
     if (t->hash.revision < compacted) {
         rpc_call_fail(call_end(t), ST_COMPACTED);
         return false;
     }
-    if (t->compacted != compacted || t->generation != generation) {
+    if (t->compacted != compacted || t->generation != generation ||
+        t->n_retention_changes != n_retention_changes) {
+        t->n_retention_changes = n_retention_changes;
         t->compacted = compacted;
         t->generation = generation;
         t->hash = (struct statedb_hash){.revision = t->hash.revision};

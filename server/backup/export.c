@@ -102,6 +102,15 @@ static bool put_guard(struct exporter *e, const struct guard *g)
     return put(e, BUCKET_PAWL);
 }
 
+static bool put_retention(struct exporter *e, const struct retention_row *r)
+{
+    append(&e->key, slice_of_text(ETCDFILE_RETENTION));
+    etcdfile_put_number(&e->key, r->low);
+    append(&e->key, r->prefix);
+    etcdfile_put_number(&e->value, r->high);
+    return put(e, BUCKET_PAWL);
+}
+
 static bool put_revmeta(struct exporter *e, const struct revmeta_record *s)
 {
     append(&e->key, slice_of_text(ETCDFILE_REVMETA));
@@ -201,6 +210,8 @@ static bool put_row(struct exporter *e, const struct changeset_row *row)
         return put_level(e, row->level);
     case CHANGESET_GUARD:
         return put_guard(e, &row->guard);
+    case CHANGESET_RETENTION:
+        return put_retention(e, &row->retention);
     case CHANGESET_REVMETA:
         return put_revmeta(e, &row->revmeta);
     default:

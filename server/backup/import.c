@@ -170,6 +170,30 @@ static bool read_revmeta(struct importer *im, struct slice key,
     return true;
 }
 
+bool import_retention(struct slice key, struct slice value,
+                      struct retention_row *row)
+{
+    *row = (struct retention_row){};
+    if (!etcdfile_take_number(&key, &row->low) ||
+        !etcdfile_take_number(&value, &row->high)) {
+        return false;
+    }
+    row->prefix = key;
+    return true;
+}
+
+static bool read_retention(struct importer *im, struct slice key,
+                           struct slice value)
+{
+    struct changeset_row row = {.kind = CHANGESET_RETENTION};
+
+    if (!import_retention(key, value, &row.retention)) {
+        return false;
+    }
+    im->visit(im->context, &row);
+    return true;
+}
+
 static bool read_level(struct importer *im, struct slice key)
 {
     int64_t level;
@@ -194,6 +218,9 @@ static bool read_own(void *context, struct slice key, struct slice value)
         im->visit(im->context, &(struct changeset_row){.kind = CHANGESET_GUARD,
                                                        .guard = {key, value}});
         return true;
+    }
+    if (slice_take_prefix(&key, ETCDFILE_RETENTION)) {
+        return read_retention(im, key, value);
     }
     return !slice_take_prefix(&key, ETCDFILE_REVMETA) ||
            read_revmeta(im, key, value);

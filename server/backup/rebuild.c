@@ -58,6 +58,8 @@ struct rebuild {
     uint64_t digest; /* the digest of the rows so far; see struct rebuilt */
     struct leases *leases; /* the leases that were copied */
     struct leased_key *leased_keys;
+    unsigned level;             /* the highest feature level that was copied */
+    struct retention retention; /* the rows that were copied */
     uint64_t bytes, source_bytes, reported_ms; /* for progress messages */
 };
 
@@ -268,6 +270,17 @@ static void add_missing_leases(struct rebuild *r)
     arena_release(&arena);
 }
 
+static void add_retention(struct rebuild *r, struct retention_row row)
+{
+    if (r->level < LEVEL_RETENTION || !retention_set(&r->retention, &row)) {
+        log_die("restore: %s: the file is corrupt: a retained prefix or a gap "
+                "in its history is invalid",
+                r->source);
+    }
+    add_row(r, &(struct changeset_row){.kind = CHANGESET_RETENTION,
+                                       .retention = row});
+}
+
 /*
  * Raise the revision, and mark all older ones as compacted. Clients may have
  * seen different changes under the same revision numbers, so a watch that
@@ -278,10 +291,15 @@ static void bump_revision(struct rebuild *r)
     /* The first start adds the last revision of an exact bump. */
     int64_t step =
         r->options->revision_step - (r->options->is_bump_exact ? 1 : 0);
+    struct retention_row gap;
 
     if (r->revision > INT64_MAX / 2 - step) {
         log_die("restore: the revision of %s is too high for --bump-revision",
                 r->source);
+    }
+    if (retention_make_gap(&r->retention, r->revision, r->revision + step,
+                           &gap)) {
+        add_retention(r, gap);
     }
     r->revision += step;
     r->compacted = r->revision;
@@ -311,7 +329,11 @@ static void take_row(void *context, const struct changeset_row *row)
                 "pawl supports only level %u; restore it with a newer version",
                 r->source, row->level, LEVEL_MAX);
         }
+        r->level = row->level;
         add_row(r, row);
+        break;
+    case CHANGESET_RETENTION:
+        add_retention(r, row->retention);
         break;
     case CHANGESET_GUARD:
         /* Reject a guard without a lock, because such a row means a removal. */
@@ -367,21 +389,30 @@ static void read_statedb(struct rebuild *r, bool is_copy)
     statedb_dump_close(dump);
 }
 
-static bool warn_of_guard(void *context, struct slice key, struct slice lock)
+/* Warn of a guard or a retained prefix, which etcd has not honoured. */
+static bool warn_of_setting(void *context, struct slice key, struct slice value)
 {
     const struct rebuild *r = context;
+    struct retention_row row;
     struct arena arena;
 
+    arena_init(&arena);
     if (slice_take_prefix(&key, ETCDFILE_GUARD)) {
-        arena_init(&arena);
         log_line(LOG_WARN,
                  "restore: %s: before this data was migrated to etcd, the lock "
                  "\"%s\" guarded the prefix \"%s\". The guard is not restored; "
                  "add it again if it is still needed",
-                 r->source, arena_printable(&arena, lock),
+                 r->source, arena_printable(&arena, value),
                  arena_printable(&arena, key));
-        arena_release(&arena);
+    } else if (slice_take_prefix(&key, ETCDFILE_RETENTION) &&
+               import_retention(key, value, &row) && row.prefix.size > 0) {
+        log_line(LOG_WARN,
+                 "restore: %s: before this data was migrated to etcd, the "
+                 "history of the prefix \"%s\" was retained. That history is "
+                 "not restored; run 'pawlctl retention add' to begin a new one",
+                 r->source, arena_printable(&arena, row.prefix));
     }
+    arena_release(&arena);
     return true;
 }
 
@@ -403,7 +434,7 @@ static bool warn_of_losses(struct rebuild *r, struct etcdfile *f)
             "shut down cleanly. Prefer a snapshot from 'etcdctl snapshot save'",
             r->source);
     }
-    return f->is_of_pawl || etcdfile_each(f, BUCKET_PAWL, warn_of_guard, r);
+    return f->is_of_pawl || etcdfile_each(f, BUCKET_PAWL, warn_of_setting, r);
 }
 
 static void read_backup(struct rebuild *r)
@@ -572,6 +603,7 @@ struct rebuilt rebuild_state(const struct options *o, const char *path)
     reopen(&r);
     changeset_free(r.rows);
     leases_free(r.leases);
+    retention_release(&r.retention);
     free_leased_keys(&r);
     check_state(&r);
     statedb_close(r.db);

@@ -56,8 +56,8 @@ static bool is_over_quota(struct capacity *c, bool has_rejected_write)
             "state.db has reached --quota-backend-bytes (%" PRIu64
             " of %" PRIu64
             " bytes used), so new puts, leases and locks are rejected; delete "
-            "keys and run 'pawlctl compaction REVISION', or raise the quota",
-            bytes, quota);
+            "keys and run 'pawlctl compaction REVISION', or raise the quota%s",
+            bytes, quota, node_retention_advice(c->node));
     } else if (is_voter && !is_over && c->is_over_quota) {
         log_line(LOG_INFO, "state.db is below --quota-backend-bytes again");
     }

@@ -59,6 +59,7 @@ void daemon_config_defaults(struct daemon_config *c, const struct start *s)
     c->node.slow_apply_ms = o->slow_apply_ms;
     c->node.log_keep_entries = o->log_keep_entries;
     c->node.memory_quota_bytes = o->memory_quota_bytes;
+    c->node.backend_quota_bytes = o->quota_bytes;
     /* The log is kept in memory too, where it needs up to twice
      * log_keep_bytes. */
     if (o->memory_quota_bytes > 0 &&

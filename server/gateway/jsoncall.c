@@ -127,6 +127,11 @@ static const struct path {
     {"/pawl/guard/add", GUARDS, "Add"},
     {"/pawl/guard/remove", GUARDS, "Remove"},
     {"/pawl/guard/list", GUARDS, "List"},
+#define RETENTION &pawl__v1__retention__descriptor
+    {"/pawl/retention/add", RETENTION, "Add"},
+    {"/pawl/retention/compact", RETENTION, "Compact"},
+    {"/pawl/retention/remove", RETENTION, "Remove"},
+    {"/pawl/retention/list", RETENTION, "List"},
 };
 
 struct json_call {

@@ -20,6 +20,10 @@
  * follow until the compacted revision is reached. So changes that are removed
  * together were written at about the same time, and are close together in
  * state.db.
+ *
+ * A key under a retained prefix (retention.h) is compacted only as far as that
+ * prefix. Its old changes may be years apart, which would take thousands of
+ * walks. So after a change of the prefixes, one walk goes all the way.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -37,6 +41,27 @@
 int64_t kv_compacted(const struct kv *kv)
 {
     return kv->compacted;
+}
+
+int64_t kv_compacted_in(const struct kv *kv, struct slice key,
+                        struct slice range_end)
+{
+    const struct retained *p =
+        retention_find_range(&kv->retention, key, range_end);
+
+    return p != nullptr && p->compacted < kv->compacted
+               ? retention_skip_gap(&kv->retention, p->compacted)
+               : kv->compacted;
+}
+
+const struct retention *kv_retention(const struct kv *kv)
+{
+    return &kv->retention;
+}
+
+bool kv_set_retention(struct kv *kv, const struct retention_row *row)
+{
+    return retention_set(&kv->retention, row);
 }
 
 enum status kv_compact(struct kv *kv, int64_t revision)
@@ -162,7 +187,10 @@ static void leave_compactable(struct kv *kv, size_t i)
 static bool trim(struct kv *kv, size_t i, size_t n_max)
 {
     struct record *r = kv->compactable[i];
-    uint32_t n = count_removable(r, kv->trimmed), n_older = record_n_older(r);
+    const struct retained *p = retention_find(&kv->retention, record_key(r));
+    int64_t retained_from = p != nullptr ? p->compacted : INT64_MAX;
+    uint32_t n = count_removable(r, MIN(kv->trimmed, retained_from));
+    uint32_t n_older = record_n_older(r);
     bool is_all = n <= n_max, is_gone = is_all && n > n_older;
 
     n = is_all ? n : (uint32_t)n_max;
@@ -172,6 +200,7 @@ static bool trim(struct kv *kv, size_t i, size_t n_max)
         ARRAY_PUSH(kv->removed, kv->n_removed, kv->removed_capacity,
                    (struct kv_position){change.mod_revision, change.sub});
     }
+    history_size_remove(kv, r, n);
     if (is_gone) {
         ASSERT(!r->item.live && r->value == nullptr);
         kv->deleted_bytes -= record_deleted_bytes(r);
@@ -190,33 +219,52 @@ static bool trim(struct kv *kv, size_t i, size_t n_max)
         kv->owned_bytes -= history_bytes(r->history);
         r->history = history_shrink(r->history);
         kv->owned_bytes += history_bytes(r->history);
-        update_next_trim(kv, next_trim_of(r));
+        /* A retained change would make the same walk begin again forever. */
+        if (next_trim_of(r) <= retained_from) {
+            update_next_trim(kv, next_trim_of(r));
+        }
     }
     return true;
 }
 
 /* ---- all records --------------------------------------------------------- */
 
+static bool has_retention_changed(const struct kv *kv)
+{
+    return kv->n_walked_changes != kv->retention.n_changes;
+}
+
 /* Begin the next walk. Returns false if nothing is left to remove. */
 static bool start_walk(struct kv *kv)
 {
     int64_t removable = kv_removable(kv);
 
-    if (kv->trimmed == removable || kv->next_trim > removable) {
+    if (has_retention_changed(kv)) {
+        kv->n_walked_changes = kv->retention.n_changes;
+        kv->trimmed = removable;
+    } else if (kv->trimmed == removable || kv->next_trim > removable) {
         kv->trimmed = removable;
         return false;
+    } else {
+        kv->trimmed = removable - kv->next_trim > WALK_REVISIONS
+                          ? kv->next_trim + WALK_REVISIONS
+                          : removable;
     }
-    kv->trimmed = removable - kv->next_trim > WALK_REVISIONS
-                      ? kv->next_trim + WALK_REVISIONS
-                      : removable;
     kv->next_trim = INT64_MAX;
     kv->n_untrimmed = kv->n_compactable;
     return true;
 }
 
+/* Returns true if all changes up to this compacted revision are removed. */
+static bool is_trimmed_to(const struct kv *kv, int64_t revision)
+{
+    return kv->trimmed == revision && kv->n_untrimmed == 0 &&
+           !has_retention_changed(kv) && history_size_is_known(kv);
+}
+
 bool kv_trim(struct kv *kv, size_t n_max)
 {
-    size_t n = 0;
+    size_t n = history_size_measure(kv, n_max);
 
     ASSERT(kv->state == KV_IDLE);
     kv->n_changes = kv->n_removed = 0;
@@ -230,7 +278,7 @@ bool kv_trim(struct kv *kv, size_t n_max)
          * removed. */
         n += 1 + kv->n_removed - before;
     }
-    return kv->n_untrimmed > 0 || kv->trimmed != kv_removable(kv);
+    return !is_trimmed_to(kv, kv_removable(kv));
 }
 
 const struct kv_position *kv_removed(const struct kv *kv, size_t *n)
@@ -241,14 +289,21 @@ const struct kv_position *kv_removed(const struct kv *kv, size_t *n)
 
 bool kv_is_trimmed(const struct kv *kv)
 {
-    return kv->trimmed == kv->compacted && kv->n_untrimmed == 0;
+    return is_trimmed_to(kv, kv->compacted);
 }
 
 uint64_t kv_quota_usage(const struct kv *kv, uint64_t bytes)
 {
+    size_t deleted_bytes = kv->deleted_bytes;
+
     if (kv->state != KV_IDLE || kv->compacted != kv->revision ||
         !kv_is_trimmed(kv)) {
         return bytes;
     }
-    return bytes > kv->deleted_bytes ? bytes - kv->deleted_bytes : 0;
+    for (size_t i = 0; i < kv->retention.n_prefixes; i++) {
+        const struct retained *p = &kv->retention.prefixes[i];
+
+        deleted_bytes -= p->compacted < kv->compacted ? p->deleted_bytes : 0;
+    }
+    return bytes > deleted_bytes ? bytes - deleted_bytes : 0;
 }

@@ -16,8 +16,10 @@ struct revision {
     int64_t mod_revision;
     /* The sub-revision: the position of the change within its revision. */
     uint32_t sub;
-    bool deleted;
+    uint32_t deleted : 1;
+    uint32_t value_size : 30; /* for historysize.c */
 };
+static_assert(sizeof(struct revision) == 16, "each old change has one");
 
 /* Returns -1, 0 or 1 if a is less than, equal to or greater than b. */
 static inline int order_of(int64_t a, int64_t b)
@@ -117,7 +119,8 @@ static inline struct revision record_change(const struct record *r, uint32_t i)
 {
     return i < record_n_older(r)
                ? *record_older(r, i)
-               : (struct revision){r->mod_revision, r->sub, !r->item.live};
+               : (struct revision){r->mod_revision, r->sub, !r->item.live,
+                                   r->value_size};
 }
 
 #define POSITION_BYTES 12 /* a revision and a sub-revision */
@@ -198,6 +201,8 @@ struct kv {
     size_t n_untrimmed;
     /* A compaction below this revision would remove nothing more. */
     int64_t next_trim;
+    struct retention retention;
+    uint64_t n_walked_changes;   /* retention.n_changes when the walk began */
     struct kv_position *removed; /* changes that the last kv_trim() removed */
     size_t n_removed, removed_capacity;
 };
@@ -342,6 +347,20 @@ int64_t kv_removable(const struct kv *kv);
 /* Give r an empty list of older changes, and add r to kv->compactable. It must
  * not have a list yet. */
 void record_add_history(struct kv *kv, struct record *r);
+
+/* ---- historysize.c ------------------------------------------------------- */
+
+/* Count a write that has moved the newest change of r into its history.
+ * deleted_before is record_deleted_bytes() before that write. */
+void history_size_written(struct kv *kv, const struct record *r,
+                          size_t deleted_before);
+/* Call this before the oldest n changes of r are removed. */
+void history_size_remove(struct kv *kv, const struct record *r, uint32_t n);
+/* Measure new prefixes for about work_max units. Returns the work. */
+size_t history_size_measure(struct kv *kv, size_t work_max);
+bool history_size_is_known(const struct kv *kv); /* all are measured */
+/* Assert that the counted sizes are those of the records, in O(n). */
+void history_size_check(const struct kv *kv);
 
 /* ---- replaced.c ---------------------------------------------------------- */
 

@@ -97,6 +97,7 @@ void kv_free(struct kv *kv)
     free(kv->changes);
     free(kv->compactable);
     free(kv->removed);
+    retention_release(&kv->retention);
     free(kv);
 }
 
@@ -151,8 +152,8 @@ static void push_older(struct kv *kv, struct record *r)
     kv->owned_bytes -= history_bytes(r->history);
     r->history = history_reserve(r->history);
     kv->owned_bytes += history_bytes(r->history);
-    r->history->change[r->history->end++] =
-        (struct revision){r->mod_revision, r->sub, .deleted = !r->item.live};
+    r->history->change[r->history->end] = record_change(r, record_n_older(r));
+    r->history->end++;
 }
 
 void kv_persisted(struct kv *kv, int64_t revision)
@@ -239,10 +240,13 @@ static struct record *record_write(struct kv *kv, struct record *r,
         r = record_new(kv, change->key, !change->deleted,
                        change->create_revision);
     } else {
-        kv->deleted_bytes -= record_deleted_bytes(r);
+        size_t deleted_before = record_deleted_bytes(r);
+
+        kv->deleted_bytes -= deleted_before;
         kv->tombstone_bytes -= record_tombstone_bytes(r);
         retire_newest(kv, r, change->mod_revision, (uint32_t)change->sub);
         index_set_live(kv->index, &r->item, !change->deleted);
+        history_size_written(kv, r, deleted_before);
     }
     ASSERT(r->item.live == !change->deleted);
     kv->deleted_bytes += record_deleted_bytes(r);
@@ -632,4 +636,5 @@ void kv_check_indexes(const struct kv *kv)
 {
     index_check(kv->index);
     index_check(kv->replaced);
+    history_size_check(kv);
 }

@@ -23,6 +23,7 @@
 #include "proto/base/arena.h"
 #include "proto/base/base.h"
 #include "proto/base/status.h"
+#include "server/kv/retention.h"
 
 /*
  * The longest key that can be put. The message of ST_KEY_TOO_LONG repeats this
@@ -104,6 +105,17 @@ size_t kv_memory_bytes(const struct kv *kv);
 /* The compacted revision. Lower revisions cannot be read any more. It is -1
  * before the first compaction (CMP1, CMP2). */
 int64_t kv_compacted(const struct kv *kv);
+/*
+ * The compacted revision of a range, which is given as in a request of etcd. It
+ * is lower than kv_compacted() only within a retained prefix. It never falls,
+ * and is never in a gap, but higher revisions may be: see retention_skip_gap().
+ */
+int64_t kv_compacted_in(const struct kv *kv, struct slice key,
+                        struct slice range_end);
+const struct retention *kv_retention(const struct kv *kv);
+/* As retention_set(), for a command and at start. A new prefix must not have a
+ * compacted revision below that of the changes which the store still has. */
+bool kv_set_retention(struct kv *kv, const struct retention_row *row);
 
 /*
  * Load a change at start, in the order of (mod_revision, sub). Returns the
@@ -229,9 +241,10 @@ void kv_unpin(struct kv_pin *pin);
 void kv_skip_to(struct kv *kv, int64_t revision);
 /*
  * One step of compaction: remove up to about n_max changes that no revision
- * from kv_compacted() on needs. Until the next call, kv_removed() returns their
- * positions, for state.db. Returns true if more can be removed now. It must not
- * be called between kv_begin() and kv_end(), and it invalidates kv_changes().
+ * from kv_compacted_in() on needs. Until the next call, kv_removed() returns
+ * their positions, for state.db. Returns true if more can be removed now. It
+ * must not be called between kv_begin() and kv_end(), and it invalidates
+ * kv_changes().
  */
 struct kv_position {
     int64_t mod_revision, sub;
@@ -245,7 +258,8 @@ bool kv_is_trimmed(const struct kv *kv); /* nothing is left to remove */
  *
  * A compaction at the newest revision keeps the deletes of that revision
  * (CMP3). These deletes do not count until there is a newer revision. Otherwise
- * the quota would reject the write that the next compaction needs.
+ * the quota would reject the write that the next compaction needs. Deletes
+ * that a retained prefix keeps always count.
  */
 uint64_t kv_quota_usage(const struct kv *kv, uint64_t bytes);
 /*

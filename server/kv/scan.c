@@ -81,13 +81,18 @@ static struct moment moment_of(const struct kv_read *read, const struct kv *kv)
 
 /* Returns true if the moment m can no longer be read. A moment within a
  * revision also needs the previous revision. */
-static bool is_compacted(const struct moment *m, bool is_pinned,
+static bool is_compacted(const Etcdserverpb__RangeRequest *rq,
+                         const struct moment *m, bool is_pinned,
                          const struct kv *kv)
 {
-    int64_t compacted = is_pinned ? kv_removable(kv) : kv->compacted;
+    int64_t oldest = m->revision - (m->sub != KV_WHOLE_REVISION);
 
-    return m->sub == KV_WHOLE_REVISION ? m->revision < compacted
-                                       : m->revision <= compacted;
+    if (oldest >= (is_pinned ? kv_removable(kv) : kv->compacted)) {
+        return false;
+    }
+    return oldest < kv_compacted_in(kv, slice_of(rq->key),
+                                    slice_of(rq->range_end)) ||
+           oldest != retention_skip_gap(&kv->retention, oldest);
 }
 
 struct scan *scan_new(const struct kv *kv, const struct kv_read *read,
@@ -102,7 +107,7 @@ struct scan *scan_new(const struct kv *kv, const struct kv_read *read,
     if (*st == ST_OK && rq->revision > kv->revision) {
         *st = ST_FUTURE_REVISION;
     }
-    if (*st == ST_OK && is_compacted(&shown, read->revision != 0, kv)) {
+    if (*st == ST_OK && is_compacted(rq, &shown, read->revision != 0, kv)) {
         *st = ST_COMPACTED;
     }
     if (*st != ST_OK) {
@@ -139,7 +144,7 @@ bool scan_free(struct scan *s, size_t work_max)
 
 bool scan_is_compacted(const struct scan *s, const struct kv *kv)
 {
-    return is_compacted(&s->shown, s->is_pinned, kv);
+    return is_compacted(s->rq, &s->shown, s->is_pinned, kv);
 }
 
 bool scan_has_walked(const struct scan *s)

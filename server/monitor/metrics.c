@@ -30,6 +30,7 @@
 #include "server/node/recovery.h"
 #include "server/node/reports/lag.h"
 #include "server/node/reports/memory.h"
+#include "server/node/retention.h"
 #include "server/peers/peers.h"
 #include "server/snapshot/snapshot.h"
 #include "server/statedb/thread.h"
@@ -305,6 +306,13 @@ static void print_store(struct buffer *out, const struct service *s)
           "Effective memory quota in bytes: the lowest --quota-memory-bytes "
           "among the voting members.",
           (double)node_memory(s->node).quota_bytes);
+    gauge(out, "pawl_retained_history_bytes",
+          "Size of the history of all retained prefixes, in bytes.",
+          (double)node_retention(s->node).bytes);
+    gauge(out, "pawl_retained_history_limit_bytes",
+          "Size in bytes above which the largest retained prefix loses the "
+          "older half of its history.",
+          (double)node_retention(s->node).limit_bytes);
     print_cache(out, kv_cache_stats(kv));
     gauge(out, "etcd_debugging_mvcc_keys_total", "Current number of keys.",
           (double)kv_count(kv));

@@ -15,6 +15,7 @@
 #include "server/monitor/parts.h"
 #include "server/node/reports/memory.h"
 #include "server/node/reports/space.h"
+#include "server/node/retention.h"
 #include "server/peers/quorum.h"
 #include "server/state/members.h"
 
@@ -329,7 +330,7 @@ static void check_lag(struct health_check *c, raft_id id, const stats *reported)
 
 #define COMPACT                                                                \
     "unneeded keys and run 'pawlctl compaction REVISION' with the current "    \
-    "revision"
+    "revision%s"
 
 static void check_disk(struct health_check *c, raft_id id,
                        const stats *reported)
@@ -391,10 +392,12 @@ static void check_space(struct health_check *c, raft_id id,
     if (node_member_is_full(c->service->node, id)) {
         add(c, SEVERITY(ERROR), "space", id,
             TEXT("%s is out of space", name_of(c, id)),
-            "New puts, leases and locks may be rejected; reads and deletes "
-            "still work. Free disk space on the member, raise its "
-            "--quota-backend-bytes, or delete " COMPACT
-            ". Writes then resume automatically.");
+            TEXT(
+                "New puts, leases and locks may be rejected; reads and deletes "
+                "still work. Free disk space on the member, raise its "
+                "--quota-backend-bytes, or delete " COMPACT
+                ". Writes then resume automatically.",
+                node_retention_advice(c->service->node)));
     } else if (reported->disk_free_bytes < FREE_BYTES_MIN) {
         add(c, SEVERITY(WARNING), "space", id,
             TEXT("The disk on %s is nearly full: %" PRIu64 " MB free",
@@ -408,7 +411,8 @@ static void check_space(struct health_check *c, raft_id id,
                  "%" PRIu64 " of %" PRIu64 " bytes",
                  name_of(c, id), reported->db_data_bytes,
                  reported->db_bytes_quota),
-            "Raise the quota, or delete " COMPACT ".");
+            TEXT("Raise the quota, or delete " COMPACT ".",
+                 node_retention_advice(c->service->node)));
     }
 }
 
@@ -436,9 +440,28 @@ static void check_memory(struct health_check *c)
                  "%" PRIu64 " of %" PRIu64 " bytes",
                  m.is_full ? "" : "nearly ", name_of(c, m.member), m.used_bytes,
                  m.quota_bytes),
-            "Once the quota is reached, new puts, leases and locks are "
-            "rejected. Give that member more memory or a higher quota, or "
-            "delete " COMPACT ".");
+            TEXT("Once the quota is reached, new puts, leases and locks are "
+                 "rejected. Give that member more memory or a higher quota, or "
+                 "delete " COMPACT ".",
+                 node_retention_advice(c->service->node)));
+    }
+}
+
+/* The text names no prefix, because any user may read it. */
+static void check_retention(struct health_check *c)
+{
+    const struct node_retention r = node_retention(c->service->node);
+
+    if (r.bytes > r.limit_bytes / 2) {
+        add(c, SEVERITY(WARNING), "retention", 0,
+            TEXT("The retained history has reached %s limit: %" PRIu64
+                 " of %" PRIu64 " bytes",
+                 r.bytes > r.limit_bytes ? "its" : "half of its", r.bytes,
+                 r.limit_bytes),
+            "Above the limit, the largest prefix loses the older half of its "
+            "history. Find it with 'pawlctl retention list'. Move keys that "
+            "change often out of it, and run 'pawlctl retention compact PREFIX "
+            "REVISION'. See docs/operate/compaction.md.");
     }
 }
 
@@ -760,6 +783,7 @@ void problems_find(const struct service *s, struct backup_times times,
     check_members(&c);
     check_alarms(&c);
     check_memory(&c);
+    check_retention(&c);
     for (size_t i = 0; i < c.n; i++) {
         const stats *reported = c.reports[i]->stats;
 

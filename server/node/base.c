@@ -47,6 +47,11 @@ bool node_leads(const struct node *n)
     return raft_role(n->raft) == RAFT_LEADER;
 }
 
+bool node_is_settled_leader(const struct node *n)
+{
+    return node_leads(n) && n->settled_term == raft_current_term(n->raft);
+}
+
 enum raft_server_role node_role_of(const struct node *n, raft_id id)
 {
     const struct raft_configuration *c = raft_configuration_now(n->raft);

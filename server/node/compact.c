@@ -135,14 +135,6 @@ static void compact(struct node *n, int64_t wanted)
     }
 }
 
-/*
- * Returns true if this member leads, and has applied an entry of its own term.
- */
-static bool is_settled_leader(const struct node *n)
-{
-    return node_leads(n) && n->settled_term == raft_current_term(n->raft);
-}
-
 /* A member waits until the last compaction has freed its space, or the same
  * excess would shorten the history twice. */
 int64_t node_wanted_compaction(const struct node *n)
@@ -173,7 +165,8 @@ void node_compaction_tick(struct node *n, uint64_t *due_ms)
     if (node_leads(n)) {
         (void)node_unrecorded_uptime_ms(n); /* starts the count in a new term */
     }
-    if (!is_enabled || node_boot_ms(n) < *due_ms || !is_settled_leader(n)) {
+    if (!is_enabled || node_boot_ms(n) < *due_ms ||
+        !node_is_settled_leader(n)) {
         return;
     }
     *due_ms = node_boot_ms(n) + interval_ms(c);

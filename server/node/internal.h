@@ -52,6 +52,8 @@ struct node {
 };
 
 bool node_leads(const struct node *n);
+/* True if this member leads, and has applied an entry of its own term. */
+bool node_is_settled_leader(const struct node *n);
 /* The role of a member in the newest configuration in the log. Returns
  * RAFT_LEARNER also for an id that the configuration does not have. */
 enum raft_server_role node_role_of(const struct node *n, raft_id id);

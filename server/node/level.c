@@ -3,47 +3,66 @@
  * member does if its cluster uses a level that the member does not support.
  *
  * The first command of a level is proposed only while every voter is connected
- * and supports that level. This rule keeps the cluster available, but the
- * safety of the data does not depend on it: a learner may be older, and a
- * member may be rolled back just after the check. Such a member stops before
- * the first entry that it does not support, or when a peer reports the level in
- * its Hello (the peer handshake), which comes before any snapshot. So the
- * member's data stays valid, and the member continues after an upgrade.
+ * and supports that level, and no older learner is connected. This rule keeps
+ * the cluster available, but the safety of the data does not depend on it: an
+ * older learner may return, and a member may be rolled back just after the
+ * check. Such a member stops before the first entry that it does not support,
+ * or when a peer reports the level in its Hello (the peer handshake), which
+ * comes before any snapshot. So the member's data stays valid, and the member
+ * continues after an upgrade.
  */
 #include "server/node/level.h"
 
 #include "server/node/internal.h"
 #include "server/state/members.h"
 
-static bool supports(const struct node *n, raft_id id, unsigned level)
+/* A learner that is not connected has the level 0, and is no obstacle. */
+static bool is_below(const struct node *n, raft_id id, bool is_learner,
+                     unsigned level)
 {
-    return id == n->config.id ||
-           (n->env.member_level != nullptr &&
-            n->env.member_level(n->env.context, id) >= level);
+    unsigned supported = n->env.member_level != nullptr
+                             ? n->env.member_level(n->env.context, id)
+                             : 0;
+
+    return id != n->config.id && supported < level &&
+           (supported > 0 || !is_learner);
 }
 
 /* A membership change that is not applied yet may still fail. So both the
- * voters before the change and the voters after it must support the level. */
-bool node_may_use_level(const struct node *n, unsigned level)
+ * members before the change and those after it must support the level. */
+raft_id node_member_below_level(const struct node *n, unsigned level)
 {
     const struct members *applied = applier_member_set(n->applier);
     const struct raft_configuration *newest;
-    bool may = applied->n > 0;
 
     ASSERT(level <= n->config.release->level);
     if (level <= applier_level(n->applier)) {
-        return true;
+        return 0;
+    }
+    if (applied->n == 0) {
+        return n->config.id; /* it does not know the members yet */
     }
     for (size_t i = 0; i < applied->n; i++) {
-        may = may && (applied->list[i].is_learner ||
-                      supports(n, applied->list[i].id, level));
+        const struct member *m = &applied->list[i];
+
+        if (is_below(n, m->id, m->is_learner, level)) {
+            return m->id;
+        }
     }
     newest = raft_configuration_now(n->raft);
     for (size_t i = 0; i < newest->n_servers; i++) {
-        may = may && (newest->servers[i].role == RAFT_LEARNER ||
-                      supports(n, newest->servers[i].id, level));
+        const struct raft_server *s = &newest->servers[i];
+
+        if (is_below(n, s->id, s->role == RAFT_LEARNER, level)) {
+            return s->id;
+        }
     }
-    return may;
+    return 0;
+}
+
+bool node_may_use_level(const struct node *n, unsigned level)
+{
+    return node_member_below_level(n, level) == 0;
 }
 
 /* Set *out to the submessages in the field f of m, and return their number. */

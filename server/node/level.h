@@ -7,8 +7,11 @@
 
 #include "server/node/base.h"
 
-/* Returns true if the cluster has used this level, or if all voters are
- * connected and support it. Every proposal is checked with this function. */
+/* Returns a member that prevents the first use of this level: a voter that is
+ * not connected, or a connected member that is too old. Otherwise returns 0. */
+raft_id node_member_below_level(const struct node *n, unsigned level);
+/* Returns true if there is no such member. Every proposal is checked with this
+ * function. */
 bool node_may_use_level(const struct node *n, unsigned level);
 /*
  * Record that the cluster has used this level. Returns false if

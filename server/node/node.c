@@ -28,6 +28,7 @@
 #include "server/node/reports/slow.h"
 #include "server/node/reports/space.h"
 #include "server/node/reports/table.h"
+#include "server/node/retention.h"
 #include "server/node/state.h"
 #include "server/node/transfer.h"
 #include "server/state/members.h"
@@ -74,6 +75,7 @@ struct node_loop {
     uint64_t led_ms;       /* how long the previous leader led */
 
     uint64_t compaction_due_ms; /* see node_compaction_tick() */
+    struct retention_timers retention;
 
     Pawl__Peer__V1__Report reported; /* the last report of this member */
     uint64_t report_due_ms;
@@ -467,6 +469,7 @@ void node_tick(struct node *n)
     node_memory_tick(n);
     (void)node_estimate_uptime_s(n); /* lets it detect a change of the uptime */
     node_compaction_tick(n, &n->loop->compaction_due_ms);
+    node_retention_tick(n, &n->loop->retention);
     send_report(n, now_ms);
     node_recovery_tick(n, now_ms);
     node_check_pause(n);

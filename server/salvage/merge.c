@@ -10,6 +10,7 @@
 #include "server/salvage/merge.h"
 
 #include "proto/base/array.h"
+#include "proto/base/bytes.h"
 
 /* A search tries at most this many sums of 64 bits. So the chance that one of
  * them matches by accident is 2^-44. */
@@ -152,6 +153,31 @@ struct search {
     int n_tries;
 };
 
+/* Returns true if the base has removed this revision, provided that it has
+ * finished its compaction. A prefix that the base has lost is taken from
+ * another file. */
+static bool is_obsolete(const struct search *s, const struct group *g)
+{
+    const struct merge *m = s->merge;
+
+    if (g->obsolete_at > s->state->compacted) {
+        return false;
+    }
+    for (size_t i = m->table_start[T_RETENTION];
+         i < m->table_start[T_RETENTION + 1]; i++) {
+        const struct group *prefix = &m->groups[i];
+        const struct row *r = prefix->chosen != nullptr ? prefix->chosen
+                              : prefix->is_in_gap       ? prefix->copies[0]
+                                                        : nullptr;
+
+        if (r != nullptr && r->name.size > 0 &&
+            slice_begins_with(g->copies[0]->name, r->name)) {
+            return g->obsolete_at <= r->retained_from;
+        }
+    }
+    return true;
+}
+
 /* Returns the row that the filling selects from this group, or NULL. */
 static const struct row *select_row(const struct search *s,
                                     const struct group *g,
@@ -165,7 +191,7 @@ static const struct row *select_row(const struct search *s,
 
     if (g->chosen != nullptr || is_too_new ||
         (f->is_only_for_gaps && !g->is_in_gap) ||
-        (f->omits_obsolete && g->obsolete_at <= s->state->compacted)) {
+        (f->omits_obsolete && is_obsolete(s, g))) {
         return nullptr;
     }
     for (size_t i = 0; i < g->n_copies; i++) {

@@ -12,6 +12,7 @@
 #include "server/base/files.h"
 #include "server/base/logger.h"
 #include "server/kv/cache.h"
+#include "server/kv/changes.h"
 #include "server/state/applier.h"
 
 /* Rows are written when this many bytes of them are in memory. */
@@ -177,10 +178,46 @@ static bool apply_entries(struct replay *r, const struct continuation *c)
     return n_applied == c->n;
 }
 
+static void set_retention(struct replay *r, struct retention_row row)
+{
+    bool is_valid = kv_set_retention(applier_kv(r->applier), &row);
+
+    ASSERT(is_valid);
+    (void)changeset_append(
+        r->rows, &(struct changeset_row){CHANGESET_RETENTION, .retention = row},
+        0);
+}
+
+/* Compact the retained prefix of a lost value up to the next change of its key.
+ * Otherwise a read would return the value before the lost one. */
+static void compact_prefix(struct replay *r, const struct row *lost)
+{
+    const struct kv *kv = applier_kv(r->applier);
+    const struct retained *p = retention_find(kv_retention(kv), lost->name);
+    int64_t next = kv_revision(kv) + 1, previous = 0;
+    uint32_t sub;
+
+    if (p == nullptr) {
+        return;
+    }
+    do {
+        next = previous > 0 ? previous : next;
+        previous = 0;
+        (void)kv_find_previous(kv, lost->name, next, &previous, &sub);
+    } while (previous > lost->numbers[0]);
+    next = MIN(next, r->rows->revision);
+    if (next > p->compacted) {
+        set_retention(
+            r, (struct retention_row){.prefix = p->prefix, .high = next});
+    }
+}
+
 /* Remove the placeholders, and compact the history, which then has holes. A key
  * whose current value is lost is deleted, so that it gets no older value. */
 static void drop_lost_values(struct replay *r, struct replayed *out)
 {
+    struct retention_row gap;
+
     for (size_t i = 0; i < r->n_lost; i++) {
         const struct row *lost = r->lost[i];
         const struct changeset_row removal = {
@@ -200,6 +237,13 @@ static void drop_lost_values(struct replay *r, struct replayed *out)
             ARRAY_APPEND(out->dropped, out->n_dropped, lost->name);
         }
         r->rows->compacted = r->rows->revision;
+        compact_prefix(r, lost);
+    }
+    /* The cluster may have used the revision of the deletes for a lost write.
+     * The restore extends this gap over it. */
+    if (retention_make_gap(kv_retention(applier_kv(r->applier)), out->revision,
+                           r->rows->revision, &gap)) {
+        set_retention(r, gap);
     }
     write_rows(r);
 }

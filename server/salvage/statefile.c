@@ -10,6 +10,7 @@
 #include "proto/base/array.h"
 #include "proto/base/bytes.h"
 #include "server/base/logger.h"
+#include "server/state/level.h"
 
 static_assert(PAGE_BYTES == STATEDB_PAGE_BYTES, "pages.c has another size");
 
@@ -28,6 +29,7 @@ static const struct {
     [T_AUTH] = {10, false},      [T_MEMBERS] = {11, false},
     [T_REMOVED] = {12, false},   [T_ALARMS] = {13, false},
     [T_GUARDS] = {14, false},    [T_LEVELS] = {15, true},
+    [T_RETENTION] = {18, false},
 };
 
 /* The column of each field of a member. In all other tables, the columns have
@@ -227,6 +229,7 @@ struct walk {
     enum table_id table;
     bool is_in_gap; /* corruption was seen since the last row of the tree */
     bool is_corrupt[T_PARTS + 1];
+    bool has_retention; /* a level was found that has the table retention */
 };
 
 static void set_primary_key(struct row *r, const struct changeset_row *row)
@@ -278,6 +281,8 @@ static bool add_cell(struct walk *w, struct cell cell, enum found_by found_by)
     set_primary_key(&r, &d.row);
     r.checksum = d.checksum;
     r.is_delete = w->table == T_REVISIONS && d.row.kv.deleted;
+    r.retained_from = w->table == T_RETENTION ? d.row.retention.high : 0;
+    w->has_retention |= w->table == T_LEVELS && d.row.level >= LEVEL_RETENTION;
     r.lacks_value = d.has_parts; /* until check_values() has read it */
     ARRAY_PUSH(f->rows, f->n_rows, f->rows_capacity, r);
     return true;
@@ -325,8 +330,14 @@ static void find_rows(struct statefile *f)
 
     for (w.table = 0; w.table <= T_PARTS; w.table++) {
         w.is_in_gap = false;
-        pages_walk(f->pages, layouts[w.table].root,
-                   &(struct pages_visitor){take_walked, begin_gap, &w});
+        if (w.table != T_RETENTION || w.has_retention) {
+            pages_walk(f->pages, layouts[w.table].root,
+                       &(struct pages_visitor){take_walked, begin_gap, &w});
+        } else if (w.is_corrupt[T_LEVELS]) {
+            /* The root page may belong to another table, so only the scan
+             * looks for these rows. */
+            begin_gap(&w);
+        }
         if (w.table != T_PARTS) {
             f->ends_with_gap[w.table] = w.is_in_gap;
         }

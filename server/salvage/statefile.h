@@ -23,8 +23,9 @@ struct row {
     enum found_by found_by;
     /* For FOUND_BY_TREE: rows may be missing directly before this one. */
     bool follows_gap;
-    bool is_delete;   /* it is a revision that deletes its key */
-    bool lacks_value; /* it is a revision whose large value is corrupt */
+    bool is_delete;        /* it is a revision that deletes its key */
+    bool lacks_value;      /* it is a revision whose large value is corrupt */
+    int64_t retained_from; /* for a retained prefix: its compacted revision */
 };
 
 /* Orders rows by table, and then as SQLite does. */

@@ -71,6 +71,15 @@ static void on_changes(struct walk *w, const void *m)
     }
 }
 
+static void on_revision_at(struct walk *w, const void *m)
+{
+    const Pawl__V1__RevisionAtRequest *rq = m;
+
+    if (rq->key.len > 0) {
+        report_range(w, AUTH_READ, rq->key, none);
+    }
+}
+
 /* A put with a lease needs write permission for all keys of that lease, as a
  * revoke or a keepalive does. */
 static void on_put(struct walk *w, const void *m)
@@ -370,7 +379,10 @@ static const struct row rows[] = {
     {ETCD(watch_request), ACCESS_KEYS, on_watch},
     {ETCD(compaction_request), ACCESS_ROOT, nullptr},
     {PAWL(changes_request), ACCESS_KEYS, on_changes},
-    {PAWL(revision_at_request), ACCESS_USER, nullptr},
+    {PAWL(revision_at_request), ACCESS_KEYS, on_revision_at},
+    {PAWL(retention_request), ACCESS_ROOT, nullptr},
+    {PAWL(compact_retention_request), ACCESS_ROOT, nullptr},
+    {PAWL(list_retention_request), ACCESS_ROOT, nullptr},
 
     {ETCD(lease_grant_request), ACCESS_USER, nullptr},
     {ETCD(lease_revoke_request), ACCESS_KEYS, on_revoke_request},

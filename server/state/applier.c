@@ -371,9 +371,10 @@ static bool trim(struct applier *a, size_t n_max)
         revmeta_count(a->revmeta, positions[i].mod_revision, -1);
     }
     a->n_removals += n;
-    return more || (kv_is_trimmed(a->kv) &&
-                    revmeta_trim(a->revmeta, kv_compacted(a->kv), n_max,
-                                 record_removed_revmeta, a));
+    return more ||
+           (kv_is_trimmed(a->kv) &&
+            revmeta_trim(a->revmeta, kv_compacted(a->kv), kv_retention(a->kv),
+                         n_max, record_removed_revmeta, a));
 }
 
 bool applier_is_compacted(const struct applier *a)

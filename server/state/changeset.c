@@ -59,6 +59,9 @@ static const struct changeset_field fields[][CHANGESET_FIELDS_MAX + 1] = {
                         BYTES(slot.outcome)},
     [CHANGESET_SLOT_REMOVED] = {NUMBER(slot.lease), NUMBER(slot.slot)},
     [CHANGESET_LEVEL] = {NUMBER(level)},
+    [CHANGESET_RETENTION] = {NUMBER(retention.low), BYTES(retention.prefix),
+                             NUMBER(retention.high),
+                             NUMBER(retention.is_removed)},
 };
 
 struct changeset *changeset_new(void)

@@ -48,6 +48,7 @@ enum changeset_kind {
     CHANGESET_SLOT,
     CHANGESET_SLOT_REMOVED, /* only slot.lease and slot.slot are set */
     CHANGESET_LEVEL,        /* the cluster's feature level has risen */
+    CHANGESET_RETENTION,    /* a retained prefix, a gap, or their limit */
 };
 
 /* A struct member (applier.h) in the form in which it is stored. */
@@ -80,6 +81,7 @@ struct changeset_row {
         struct kv_position removed;
         struct revmeta_record revmeta;
         struct guard guard;
+        struct retention_row retention;
         struct auth_record auth;
         struct lease_slot slot;
         /* The feature level of the cluster. */

@@ -31,6 +31,12 @@ static unsigned first_level(const command *c)
     return LEVEL_FIRST;
 }
 
+static unsigned retention_level(const command *c)
+{
+    (void)c;
+    return LEVEL_RETENTION;
+}
+
 static bool always(const command *c)
 {
     (void)c;
@@ -58,6 +64,11 @@ static bool adds_to_auth(const command *c)
 static bool adds_guard(const command *c)
 {
     return c->guard->lock.len > 0;
+}
+
+static bool adds_prefix(const command *c)
+{
+    return c->retention->kind == PAWL__COMMAND__V1__RETENTION_CHANGE__KIND__ADD;
 }
 
 static size_t cost_of_put(const struct applier *a, const command *c)
@@ -164,6 +175,23 @@ static const struct command_kind compact_row = ROW(
     .uses_space = never,
     .changes_data = true,
     .is_proposed_again = true,
+    .lease_to_grant = nullptr,
+    .lookahead = nullptr);
+
+/* command_retention() itself erases no history during the alarm CORRUPT. */
+static const struct command_kind retention_row = ROW(
+    .level = retention_level,
+    .access = &access_root,
+    .apply = command_retention,
+    .summarize = nullptr,
+    .replay = nullptr,
+    .want_values = nullptr,
+    .want_previous = nullptr,
+    .cost = nullptr,
+    .adds_data = never,
+    .uses_space = adds_prefix,
+    .changes_data = false,
+    .is_proposed_again = false,
     .lease_to_grant = nullptr,
     .lookahead = nullptr);
 
@@ -396,6 +424,8 @@ const struct command_kind *command_kind_of(const command *c)
         return &txn_row;
     case CHANGE(COMPACT):
         return &compact_row;
+    case CHANGE(RETENTION):
+        return &retention_row;
     case CHANGE(SKIP_REVISIONS):
         return &skip_revisions_row;
     case CHANGE(LEASE_GRANT):

@@ -107,7 +107,7 @@ void command_apply(struct applier *a, const Pawl__Command__V1__Command *c,
 /* ---- keycommand.c -------------------------------------------------------- */
 
 command_apply_fn command_put, command_delete_range, command_txn,
-    command_compact, command_skip_revisions;
+    command_compact, command_retention, command_skip_revisions;
 command_want_values_fn command_want_values_of_put, command_want_values_of_txn;
 command_want_previous_fn command_want_previous_of_put,
     command_want_previous_of_delete, command_want_previous_of_txn;

@@ -130,6 +130,8 @@ enum status command_txn(struct applier *a, const command *c,
     return st;
 }
 
+/* ---- compaction and retention -------------------------------------------- */
+
 enum status command_compact(struct applier *a, const command *c,
                             struct arena *arena, struct apply_result *out)
 {
@@ -138,16 +140,100 @@ enum status command_compact(struct applier *a, const command *c,
     return kv_compact(a->kv, c->compact->revision);
 }
 
+static void set_retention(struct applier *a, struct retention_row row)
+{
+    bool is_valid = kv_set_retention(a->kv, &row);
+
+    ASSERT(is_valid);
+    applier_record(a, &(struct changeset_row){.kind = CHANGESET_RETENTION,
+                                              .retention = row});
+    if (row.prefix.size > 0) {
+        revmeta_trim_again(a->revmeta);
+    }
+}
+
+/* No member has removed a change that the cluster's compacted revision needs,
+ * so all members have the history that the new prefix promises. */
+static enum status add_prefix(struct applier *a, struct slice prefix,
+                              struct arena *arena, struct apply_result *out)
+{
+    const struct retention *r = kv_retention(a->kv);
+    const struct retained *other = retention_find_overlap(r, prefix);
+    enum status st = retention_check(r, prefix);
+
+    if (st == ST_RETENTION_OVERLAP) {
+        out->text = arena_printf(arena, "%s: \"%s\"", status_text(st),
+                                 arena_printable(arena, other->prefix));
+    } else if (st == ST_OK && other == nullptr) {
+        set_retention(a, (struct retention_row){.prefix = prefix,
+                                                .high = kv_compacted(a->kv)});
+    }
+    return st;
+}
+
+/* Compact or remove a prefix, as the row says. */
+static enum status shorten_prefix(struct applier *a, struct retention_row row)
+{
+    const struct retained *p = retention_find(kv_retention(a->kv), row.prefix);
+
+    if (p == nullptr || p->prefix.size != row.prefix.size) {
+        return ST_NOT_RETAINED;
+    }
+    if (applier_has_alarm(a, ETCDSERVERPB__ALARM_TYPE__CORRUPT)) {
+        return ST_CORRUPT;
+    }
+    if (row.high > kv_revision(a->kv)) {
+        return ST_FUTURE_REVISION;
+    }
+    if (row.is_removed || row.high > p->compacted) {
+        set_retention(a, row);
+    }
+    return ST_OK;
+}
+
+enum status command_retention(struct applier *a, const command *c,
+                              struct arena *arena, struct apply_result *out)
+{
+    const Pawl__Command__V1__RetentionChange *rq = c->retention;
+    const struct slice prefix = slice_of(rq->prefix);
+
+    /* state.db gets the table for these rows together with the level. */
+    if (a->level < LEVEL_RETENTION) {
+        return command_reject("unknown command type", arena, out);
+    }
+    switch (rq->kind) {
+    case PAWL__COMMAND__V1__RETENTION_CHANGE__KIND__ADD:
+        return add_prefix(a, prefix, arena, out);
+    case PAWL__COMMAND__V1__RETENTION_CHANGE__KIND__COMPACT:
+        return shorten_prefix(
+            a, (struct retention_row){.prefix = prefix, .high = rq->revision});
+    case PAWL__COMMAND__V1__RETENTION_CHANGE__KIND__REMOVE:
+        return shorten_prefix(
+            a, (struct retention_row){.prefix = prefix, .is_removed = true});
+    case PAWL__COMMAND__V1__RETENTION_CHANGE__KIND__SET_LIMIT:
+        set_retention(a, (struct retention_row){.high = rq->limit_bytes});
+        return ST_OK;
+    default:
+        return command_reject("unknown kind of retention change", arena, out);
+    }
+}
+
 enum status command_skip_revisions(struct applier *a, const command *c,
                                    struct arena *arena,
                                    struct apply_result *out)
 {
     const Pawl__Command__V1__SkipRevisions *rq = c->skip_revisions;
     int64_t least = kv_revision(a->kv) + (rq->n_min > 0 ? rq->n_min : 1);
+    int64_t revision = MAX(rq->revision, least);
+    struct retention_row gap;
 
     (void)arena;
     (void)out;
-    kv_skip_to(a->kv, rq->revision > least ? rq->revision : least);
+    if (retention_make_gap(kv_retention(a->kv), kv_revision(a->kv), revision,
+                           &gap)) {
+        set_retention(a, gap);
+    }
+    kv_skip_to(a->kv, revision);
     /* The new revision gets a timestamp, so that a search by time reports all
      * earlier times as compacted. The recovery may have lost their writes. */
     applier_record_revision(a, kv_revision(a->kv), 0);

@@ -17,7 +17,8 @@
 #include "command.pb-c.h"
 
 #define LEVEL_FIRST 1
-#define LEVEL_MAX 1 /* the highest level of this release */
+#define LEVEL_RETENTION 2 /* retained prefixes (kv/retention.h) */
+#define LEVEL_MAX 2       /* the highest level of this release */
 
 /* A release of pawl. Tests define a second one in tests/next_release.h. */
 struct release {

@@ -289,13 +289,49 @@ static bool shows_wrong_clock(const struct revmeta *s, size_t i)
            conflict(item_at(s, i), item_of(s, s->trimmed));
 }
 
+static bool covers(const struct revmeta *s, size_t i, int64_t revision)
+{
+    return item_at(s, i)->revision <= revision &&
+           revision < item_at(s, i + 1)->revision;
+}
+
+/*
+ * Returns true if a search by time in a retained prefix needs record i. The
+ * search takes the time between two records for one in which the prefix did not
+ * change. That is false before the prefix's compacted revision and in a gap, so
+ * records must mark where these end and begin. The records on both sides of a
+ * step of the clock stay too, because they show that a time is uncertain.
+ */
+static bool is_retained(const struct revmeta *s, size_t i,
+                        const struct retention *r)
+{
+    bool is_step = conflict(item_at(s, i), item_at(s, i + 1)) ||
+                   (i > 0 && conflict(item_at(s, i - 1), item_at(s, i)));
+
+    for (size_t k = 0; k < r->n_prefixes; k++) {
+        int64_t compacted = r->prefixes[k].compacted;
+
+        if (covers(s, i, compacted) ||
+            (is_step && item_at(s, i)->revision > compacted)) {
+            return true;
+        }
+    }
+    for (size_t k = 0; k < r->n_gaps; k++) {
+        if (covers(s, i, r->gaps[k].low) || covers(s, i, r->gaps[k].high)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Returns true if record i can be removed. The record of the compacted revision
  * stays, because that revision can be read even if it has no change. */
-static bool is_unused(const struct revmeta *s, size_t i)
+static bool is_unused(const struct revmeta *s, size_t i,
+                      const struct retention *retention)
 {
     return item_at(s, i)->n_changes == 0 && i + 1 < length(s) &&
            item_at(s, i + 1)->revision <= s->trimmed &&
-           !shows_wrong_clock(s, i);
+           !shows_wrong_clock(s, i) && !is_retained(s, i, retention);
 }
 
 /*
@@ -312,7 +348,8 @@ static void end_pass(struct revmeta *s)
     }
 }
 
-bool revmeta_trim(struct revmeta *s, int64_t compacted, size_t work_max,
+bool revmeta_trim(struct revmeta *s, int64_t compacted,
+                  const struct retention *retention, size_t work_max,
                   void (*on_removed)(void *context, int64_t revision),
                   void *context)
 {
@@ -327,7 +364,7 @@ bool revmeta_trim(struct revmeta *s, int64_t compacted, size_t work_max,
             end_pass(s);
             return s->trimmed != compacted;
         }
-        if (is_unused(s, s->n_kept)) {
+        if (is_unused(s, s->n_kept, retention)) {
             on_removed(context, item_at(s, s->n_kept)->revision);
             s->n_gap++;
             work_max -= work_max > 0;
@@ -338,6 +375,12 @@ bool revmeta_trim(struct revmeta *s, int64_t compacted, size_t work_max,
         }
     } while (work_max > 0);
     return true;
+}
+
+/* A pass in progress removes nothing more, and a new one follows it. */
+void revmeta_trim_again(struct revmeta *s)
+{
+    s->trimmed = INT64_MIN;
 }
 
 bool revmeta_is_trimmed(const struct revmeta *s, int64_t compacted)

@@ -15,6 +15,7 @@
 #define PAWL_REVMETA_H
 
 #include "proto/base/base.h"
+#include "server/kv/retention.h"
 
 struct revmeta;
 
@@ -78,11 +79,15 @@ void revmeta_count(struct revmeta *s, int64_t revision, int64_t n);
 /*
  * Remove records that are no longer needed, in a step of about work_max units
  * (task.h). Call it after the store has removed all changes that the compaction
- * at this revision removes. Returns true if more steps are needed.
+ * at this revision removes. The records that a search by time needs in the
+ * retained prefixes stay. Returns true if more steps are needed.
  */
-bool revmeta_trim(struct revmeta *s, int64_t compacted, size_t work_max,
+bool revmeta_trim(struct revmeta *s, int64_t compacted,
+                  const struct retention *retention, size_t work_max,
                   void (*on_removed)(void *context, int64_t revision),
                   void *context);
+/* Call this when a retained prefix has changed, which may free records. */
+void revmeta_trim_again(struct revmeta *s);
 bool revmeta_is_trimmed(const struct revmeta *s, int64_t compacted);
 
 #endif

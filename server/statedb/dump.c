@@ -155,6 +155,9 @@ enum statedb_status statedb_dump_next(struct statedb_dump *d,
     for (; d->table < T_COUNT; d->table++) {
         sqlite3_stmt *q = d->db->q[Q_ALL + d->table];
 
+        if (q == nullptr) {
+            continue;
+        }
         if (sqlite3_step(q) == SQLITE_ROW) {
             return read_row(d, q, row);
         }

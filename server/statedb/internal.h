@@ -34,6 +34,8 @@
 /* The header of the file has these two numbers. */
 #define APPLICATION_ID 0x7061776c /* "pawl" */
 #define SCHEMA_VERSION 11
+/* A file gets this version, and the table retention, with LEVEL_RETENTION. */
+#define SCHEMA_VERSION_RETENTION 12
 
 /*
  * Revisions are inserted sixteen at a time where possible, because starting a
@@ -72,6 +74,7 @@ enum table_id {
     T_AUTH,
     T_ALARMS,
     T_GUARDS,
+    T_RETENTION, /* its statements are NULL while the file lacks the table */
     T_REVMETA,
     T_REVISIONS,
     T_COUNT
@@ -346,6 +349,9 @@ enum statedb_status statedb_configure(struct statedb *db);
 /* Opens db->path. Call statedb_recover_wal() before the first write. */
 enum statedb_status statedb_open_writer(struct statedb *db, bool may_create);
 enum statedb_status statedb_recover_wal(struct statedb *db);
+/* Add the table retention in the open transaction, unless the file has it.
+ * Returns false after an SQLite error. */
+bool statedb_add_retention_table(struct statedb *db);
 /* Prepare all statements of the writer. */
 enum statedb_status statedb_prepare_all(struct statedb *db);
 /*

@@ -108,6 +108,8 @@ static bool load_row(struct applier *a, enum table_id t,
                               (Etcdserverpb__AlarmType)row->alarm.type});
     case T_GUARDS:
         return applier_load_guard(a, &row->guard);
+    case T_RETENTION:
+        return kv_set_retention(applier_kv(a), &row->retention);
     case T_REVMETA:
         return applier_load_revmeta(a, &row->revmeta);
     default:
@@ -225,6 +227,9 @@ static enum statedb_status load_table(struct load *l, enum table_id t)
     enum statedb_status st = STATEDB_OK;
     struct changeset_row row;
 
+    if (q == nullptr) {
+        return STATEDB_OK;
+    }
     for (size_t n = 0; st == STATEDB_OK && sqlite3_step(q) == SQLITE_ROW; n++) {
         st = take_row(l, t, q, &row);
         if (l->applier != nullptr && t == T_REVISIONS && n % REPORT_ROWS == 0) {

@@ -168,6 +168,31 @@ static const char schema[] =
     ") STRICT;\n"
     "INSERT INTO raft VALUES (1, x'', 0);\n";
 
+static const char retention_schema[] =
+    "CREATE TABLE IF NOT EXISTS retention (\n"
+    "    -- With low = 0: the history of prefix is kept from revision high "
+    "on;\n"
+    "    -- or, with an empty prefix, high is the limit of its size in bytes.\n"
+    "    -- Otherwise a recovery has lost the revisions between low and high.\n"
+    "    low      INTEGER NOT NULL,\n"
+    "    prefix   BLOB NOT NULL,\n"
+    "    high     INTEGER NOT NULL,\n"
+    "    checksum INTEGER NOT NULL,\n"
+    "    PRIMARY KEY (low, prefix)\n"
+    ") STRICT, WITHOUT ROWID;\n";
+
+bool statedb_add_retention_table(struct statedb *db)
+{
+    char *sql = mem_printf("%s PRAGMA user_version = %d", retention_schema,
+                           SCHEMA_VERSION_RETENTION);
+    bool ok = sql_execute(db->writer, sql) &&
+              (db->q[Q_ADD + T_RETENTION] != nullptr ||
+               statedb_prepare_table(db, T_RETENTION));
+
+    free(sql);
+    return ok;
+}
+
 /* ---- settings ------------------------------------------------------------ */
 
 static enum statedb_status
@@ -218,12 +243,13 @@ enum statedb_status statedb_identify(struct statedb *db, bool *empty)
             db, STATEDB_VERSION,
             "is not a pawl state database; move it out of the data directory");
     }
-    if (version != SCHEMA_VERSION) {
-        return statedb_fail_with(
-            db, STATEDB_VERSION,
-            "has schema version %lld, but this version of pawl requires %d; "
-            "use the version that wrote the file",
-            (long long)version, SCHEMA_VERSION);
+    if (version != SCHEMA_VERSION && version != SCHEMA_VERSION_RETENTION) {
+        return statedb_fail_with(db, STATEDB_VERSION,
+                                 "has schema version %lld, but this version of "
+                                 "pawl requires %d or %d; "
+                                 "use the version that wrote the file",
+                                 (long long)version, SCHEMA_VERSION,
+                                 SCHEMA_VERSION_RETENTION);
     }
     return STATEDB_OK;
 }
@@ -235,13 +261,18 @@ static const char *const statement_text[Q_ADD] = {STATEMENTS(STATEMENT_TEXT)};
 
 enum statedb_status statedb_prepare_all(struct statedb *db)
 {
-    bool ok = true;
+    int64_t has_retention = 0;
+    bool ok = sql_get_int(
+        db->writer,
+        "SELECT count(*) FROM sqlite_schema WHERE name = 'retention'",
+        &has_retention);
 
     for (int i = 0; ok && i < Q_ADD; i++) {
         ok = sql_prepare(db->writer, statement_text[i], &db->q[i]);
     }
     for (enum table_id t = 0; ok && t < T_COUNT; t++) {
-        ok = statedb_prepare_table(db, t);
+        ok = (t == T_RETENTION && has_retention == 0) ||
+             statedb_prepare_table(db, t);
     }
     return ok ? STATEDB_OK : statedb_fail(db, "prepare a statement");
 }

@@ -30,6 +30,8 @@ const struct table statedb_tables[T_COUNT] = {
     [T_ALARMS] = {"alarms", CHANGESET_ALARM, "member, type", "member, type", 2,
                   2},
     [T_GUARDS] = {"guards", CHANGESET_GUARD, "prefix", "prefix, lock", 1, 2},
+    [T_RETENTION] = {"retention", CHANGESET_RETENTION, "low, prefix",
+                     "low, prefix, high", 2, 3},
     [T_REVMETA] = {"revmeta", CHANGESET_REVMETA, "revision",
                    "revision, time, uptime, user", 1, 4},
     [T_REVISIONS] = {"revisions", CHANGESET_KV, "mod_revision, sub",

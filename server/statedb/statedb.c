@@ -17,11 +17,11 @@
 #include "server/statedb/internal.h"
 
 /*
- * The size of an empty file: one page for each table with checksums; one each
- * for state, raft, checks and value_parts; three for the schema; and SQLite's
- * pointer map.
+ * The size of an empty file: one page for each table with checksums except
+ * retention; one each for state, raft, checks and value_parts; three for the
+ * schema; and SQLite's pointer map.
  */
-#define EMPTY_BYTES ((uint64_t)(T_COUNT + 8) * STATEDB_PAGE_BYTES)
+#define EMPTY_BYTES ((uint64_t)(T_COUNT + 7) * STATEDB_PAGE_BYTES)
 
 enum statedb_status statedb_status_of(int code)
 {

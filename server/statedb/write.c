@@ -23,6 +23,7 @@
 #include "server/base/files.h"
 #include "server/base/lockwait.h"
 #include "server/base/logger.h"
+#include "server/state/level.h"
 #include "server/statedb/internal.h"
 
 /* The WAL may exceed its usual size by one large value. */
@@ -217,7 +218,11 @@ static bool write_row(struct statedb *db, const struct changeset_row *row)
         return (row->revmeta.revision != 0 || remove_row(db, T_REVMETA, row)) &&
                add_row(db, T_REVMETA, row);
     case CHANGESET_LEVEL:
-        return add_row(db, T_LEVELS, row);
+        return add_row(db, T_LEVELS, row) && (row->level < LEVEL_RETENTION ||
+                                              statedb_add_retention_table(db));
+    case CHANGESET_RETENTION:
+        return remove_row(db, T_RETENTION, row) &&
+               (row->retention.is_removed || add_row(db, T_RETENTION, row));
     }
     return false;
 }

@@ -80,11 +80,22 @@ void catchup_free(struct catchup *cu)
 
 /* ---- events -------------------------------------------------------------- */
 
+int64_t catchup_compacted(const struct kv *kv, struct slice from,
+                          struct slice to)
+{
+    const struct slice open = {(const uint8_t *)"", 1};
+
+    return kv_compacted_in(kv, from, to.data != nullptr ? to : open);
+}
+
 /* Revisions below this one must not be read. */
 static int64_t compacted_revision(const struct catchup *cu)
 {
-    return cu->config.is_pinned ? cu->config.first - 1
-                                : kv_compacted(applier_kv(cu->config.applier));
+    const struct catchup_config *c = &cu->config;
+
+    return c->is_pinned
+               ? c->first - 1
+               : catchup_compacted(applier_kv(c->applier), c->from, c->to);
 }
 
 /* Add the pair that was put at this position to the batch. Returns the work. */

@@ -46,6 +46,10 @@ struct catchup_config {
     void *context;
 };
 
+/* As kv_compacted_in(), for keys as in struct interval_node. */
+int64_t catchup_compacted(const struct kv *kv, struct slice from,
+                          struct slice to);
+
 /* config is copied. */
 struct catchup *catchup_new(const struct catchup_config *config);
 /* After this call, on_fetched is not called any more. cu may be NULL. */

@@ -675,6 +675,19 @@ static size_t send_batch(const struct hub *h, struct watcher *w)
 }
 
 /*
+ * Returns the revision at which the events of w can continue, which is w->next
+ * unless that is compacted. A watcher may pass a gap (kv/retention.h), but must
+ * not start in one: its client may have seen changes that were lost.
+ */
+static int64_t first_available(const struct hub *h, const struct watcher *w)
+{
+    const struct kv *kv = the_kv(h);
+    int64_t start = retention_skip_gap(kv_retention(kv), w->first);
+
+    return MAX(MAX(w->next, start), catchup_compacted(kv, w->from, w->to));
+}
+
+/*
  * The task of a stream: one step for its first unsynced watcher. Over several
  * steps the watcher joins a reader, builds the batch, and sends it. If the
  * stream must wait for space, memory or a fetch, the task stays idle until
@@ -685,7 +698,7 @@ static size_t catch_up(struct task *t, size_t work_max)
     struct hub_stream *s = CONTAINER_OF(t, struct hub_stream, task);
     struct watcher *w = TAILQ_FIRST(&s->unsynced);
     const struct hub *h = s->hub;
-    int64_t compacted = kv_compacted(the_kv(h));
+    int64_t compacted = first_available(h, w);
     size_t work = 1;
 
     (void)work_max;
@@ -764,6 +777,7 @@ void hub_add(struct hub_stream *s, struct watcher *w)
     struct interval_node *node = intervals_find(&h->intervals, w->from, w->to);
 
     w->stream = s;
+    w->first = w->next;
     w->range = node != nullptr ? (struct watch_range *)node : range_new(h, w);
     w->from = w->range->node.from;
     w->to = w->range->node.to;

@@ -75,6 +75,7 @@ struct watcher {
     struct event_options options;
 
     /* Only the hub changes these. */
+    int64_t first; /* `next` when the watcher was added */
     enum watcher_state { WATCHER_SYNCED, WATCHER_UNSYNCED } state;
     /*
      * True if the watcher is unsynced only because a previous value was not in

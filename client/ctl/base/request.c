@@ -16,7 +16,7 @@ static const ProtobufCServiceDescriptor *const services[] = {
     &etcdserverpb__auth__descriptor,    &etcdserverpb__cluster__descriptor,
     &etcdserverpb__kv__descriptor,      &etcdserverpb__maintenance__descriptor,
     &pawl__v1__cluster__descriptor,     &pawl__v1__guards__descriptor,
-    &pawl__v1__maintenance__descriptor,
+    &pawl__v1__maintenance__descriptor, &pawl__v1__retention__descriptor,
 };
 
 /* These methods are idempotent. Any other method is retried only if it
@@ -32,7 +32,8 @@ static const struct {
     {"Maintenance/Alarm", false},     {"Maintenance/ClusterStats", false},
     {"Maintenance/Defragment", true}, {"Maintenance/Stats", false},
     {"Maintenance/HashKV", true},     {"Maintenance/MoveLeader", true},
-    {"Maintenance/Status", false},
+    {"Maintenance/Status", false},    {"Retention/Add", false},
+    {"Retention/Compact", false},     {"Retention/List", false},
 };
 
 /* Finds a method, which must exist. *service gets its service. */
@@ -53,11 +54,15 @@ find_method(const char *method, const ProtobufCServiceDescriptor **service)
     return found;
 }
 
-static bool changes_an_alarm(const ProtobufCMessage *m)
+/* Returns true if this request of an idempotent method changes something. */
+static bool has_effect(const ProtobufCMessage *m)
 {
-    return m->descriptor == &etcdserverpb__alarm_request__descriptor &&
-           ((const Etcdserverpb__AlarmRequest *)m)->action !=
+    if (m->descriptor == &etcdserverpb__alarm_request__descriptor) {
+        return ((const Etcdserverpb__AlarmRequest *)m)->action !=
                ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__GET;
+    }
+    return m->descriptor == &pawl__v1__retention_request__descriptor ||
+           m->descriptor == &pawl__v1__compact_retention_request__descriptor;
 }
 
 static enum pawl_status call(struct pawl *p, const size_t *endpoint,
@@ -84,7 +89,7 @@ static enum pawl_status call(struct pawl *p, const size_t *endpoint,
     for (size_t i = 0; i < ARRAY_LENGTH(idempotent); i++) {
         if (strcmp(idempotent[i].method, method) == 0) {
             r.retry = RETRY_IDEMPOTENT;
-            r.has_effect = changes_an_alarm(r.message);
+            r.has_effect = has_effect(r.message);
             r.may_block = idempotent[i].may_block;
         }
     }

@@ -79,8 +79,11 @@ static size_t add_page(struct history *h, const struct pawl_bytes *keys,
     const struct pawl_history_result *r = &page->result;
 
     h->header = h->header.revision > 0 ? h->header : r->header;
-    h->compact_revision = r->compact_revision;
-    h->compact_time_s = r->compact_time_s;
+    if (r->compact_revision >= h->compact_revision) {
+        /* The keys of a retained prefix have a longer history than others. */
+        h->compact_revision = r->compact_revision;
+        h->compact_time_s = r->compact_time_s;
+    }
     for (size_t i = 0; i < r->n_changes && page->key_numbers[i] < n; i++) {
         const struct entry e = {.key = keys[page->key_numbers[i]],
                                 .change = r->changes[i]};
@@ -152,13 +155,14 @@ static bool add_existing_keys(void *context,
     return true;
 }
 
-/* Finds the deletes between two revisions, using a watch that starts at a past
- * revision. A progress notification shows that the watch has sent them all. */
-static int add_deleted_keys(struct search *s, int64_t first, int64_t last)
+/* Finds the deletes after the compacted revision and up to last, with a watch.
+ * It starts at the compacted revision, because a recovery may have lost the
+ * next one. A progress notification shows that the watch has sent them all. */
+static int add_deleted_keys(struct search *s, int64_t compacted, int64_t last)
 {
     struct ctl *ctl = s->ctl;
     const struct pawl_watch_options o = {
-        .prefix = true, .revision = first, .no_puts = true};
+        .prefix = true, .revision = MAX(compacted, 1), .no_puts = true};
     char error[PAWL_ERROR_BYTES] = "";
     struct pawl_watch *w;
     enum pawl_status st =
@@ -179,7 +183,8 @@ static int add_deleted_keys(struct search *s, int64_t first, int64_t last)
             continue;
         }
         for (size_t i = 0; i < r->n_events; i++) {
-            if (r->events[i].kv.mod_revision <= last) {
+            if (r->events[i].kv.mod_revision > compacted &&
+                r->events[i].kv.mod_revision <= last) {
                 add_key(s, &r->events[i].kv);
             }
         }
@@ -210,6 +215,19 @@ static void remove_duplicates(struct history *keys)
     keys->n = n;
 }
 
+/* Reads the compacted and the newest revision for the keys that begin with the
+ * first argument. No retained prefix contains all keys, and one that contains
+ * the lowest key cannot be typed. */
+static enum pawl_status read_bounds(struct ctl *ctl,
+                                    struct pawl_history_result **r)
+{
+    struct pawl_bytes prefix = pawl_text(ctl->arguments[0]);
+
+    return pawl_history(ctl->pawl,
+                        prefix.size > 0 ? prefix : pawl_bytes_of("", 1),
+                        &(struct pawl_history_options){.limit = 1}, r);
+}
+
 /* Lists the keys of the prefix, and sets the header of the list. */
 static int find_keys(struct search *s)
 {
@@ -217,10 +235,7 @@ static int find_keys(struct search *s)
     struct pawl_bytes prefix = pawl_text(ctl->arguments[0]);
     struct pawl_get_options o = {.prefix = true, .keys_only = true};
     struct pawl_history_result *r;
-    /* Any key of the prefix yields the oldest and the newest revision. */
-    enum pawl_status st =
-        pawl_history(ctl->pawl, prefix.size > 0 ? prefix : pawl_text("/"),
-                     &(struct pawl_history_options){.limit = 1}, &r);
+    enum pawl_status st = read_bounds(ctl, &r);
 
     if (st != PAWL_OK) {
         return ctl_fail(ctl, st);
@@ -234,7 +249,7 @@ static int find_keys(struct search *s)
     if (st != PAWL_OK || r->compact_revision >= o.revision) {
         return ctl_finish(ctl, st);
     }
-    return add_deleted_keys(s, r->compact_revision + 1, o.revision);
+    return add_deleted_keys(s, r->compact_revision, o.revision);
 }
 
 /* The server lists changes by key. The newest N changes of a prefix belong to
@@ -385,16 +400,21 @@ static int prepare_diff(struct ctl *ctl)
 }
 
 /* The server's error for a compacted revision does not name the oldest one. So
- * after such an error, this function prints it. */
-static void hint_at_history_start(struct ctl *ctl, enum pawl_status st)
+ * after such an error, this function prints it. lowest is the lowest revision
+ * that was requested, or 0 if a time could not be looked up. */
+static void hint_at_history_start(struct ctl *ctl, enum pawl_status st,
+                                  int64_t lowest)
 {
-    const struct pawl_history_options o = {.limit = 1};
+    bool is_compacted = ctl_last_cause(ctl->pawl) == CAUSE_COMPACTED;
     struct pawl_history_result *r = nullptr;
 
-    if (st == PAWL_OUT_OF_RANGE &&
-        pawl_history(ctl->pawl, pawl_text(ctl->arguments[0]), &o, &r) ==
-            PAWL_OK &&
-        r->compact_revision > 0) {
+    if (st != PAWL_OUT_OF_RANGE || read_bounds(ctl, &r) != PAWL_OK) {
+        return;
+    }
+    if (is_compacted && lowest >= MAX(r->compact_revision, 1)) {
+        ctl_say(ctl->err, "A recovery has lost that revision; 'pawlctl "
+                          "history' lists the changes that remain.");
+    } else if (r->compact_revision > 0) {
         ctl_print_history_start(ctl->err, r->compact_revision,
                                 r->compact_time_s);
     }
@@ -415,7 +435,9 @@ static int run_diff(struct ctl *ctl)
                       o->to.revision, ctl_print_difference, ctl);
     }
     code = ctl_finish(ctl, st);
-    hint_at_history_start(ctl, st);
+    hint_at_history_start(ctl, st,
+                          ctl->n > 2 ? MIN(o->at.revision, o->to.revision)
+                                     : o->at.revision);
     return code;
 }
 
@@ -459,7 +481,7 @@ static int run_revert(struct ctl *ctl)
     }
     is_partial = st == PAWL_OK && r->unresolved > 0;
     code = ctl_report(ctl, st, describe_revert, r);
-    hint_at_history_start(ctl, st);
+    hint_at_history_start(ctl, st, ctl->options.to.revision);
     return is_partial ? CTL_DIFFERENT : code;
 }
 
@@ -468,7 +490,8 @@ const struct ctl_subcommand ctl_history_subcommands[] = {
      "Prints the newest change first. For multi-line text, only the changed\n"
      "lines are printed. Times are local, from the leader's clock. Changes\n"
      "are kept until they are compacted: by default for at least an hour,\n"
-     "and longer while there is space.\n",
+     "and longer while there is space. 'pawlctl retention add' keeps them\n"
+     "through compactions.\n",
      .min = 1, .max = 1, .expected = "a key",
      .flags = {CTL_FLAG(prefix), CTL_FLAG(limit)}, .run = run_history},
     {"diff", nullptr, "PREFIX FROM [TO]", "compare keys between two revisions",

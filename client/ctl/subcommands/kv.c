@@ -124,9 +124,11 @@ enum pawl_status ctl_find_revision(struct ctl *ctl,
                                    struct ctl_history_point *point)
 {
     struct pawl_revision_result *r = nullptr;
-    enum pawl_status st = point->time_s != 0
-                              ? pawl_revision_at(ctl->pawl, point->time_s, &r)
-                              : PAWL_OK;
+    enum pawl_status st =
+        point->time_s != 0
+            ? pawl_key_revision_at(ctl->pawl, pawl_text(ctl->arguments[0]),
+                                   point->time_s, &r)
+            : PAWL_OK;
 
     point->revision = r != nullptr ? r->revision : point->revision;
     pawl_free(r);

@@ -19,8 +19,8 @@ int ctl_check_all_keys(struct ctl *ctl, const char *prefix);
  * error. */
 int ctl_read_input(struct ctl *ctl, FILE *in, const char *name,
                    size_t bytes_max);
-/* If *moment is a time rather than a revision, looks up the revision at that
- * time on a server, and stores it in *moment. */
+/* If *point is a time rather than a revision, looks up the revision that the
+ * first argument, a key or a prefix, had at that time, and stores it there. */
 enum pawl_status ctl_find_revision(struct ctl *ctl,
                                    struct ctl_history_point *point);
 

@@ -5,6 +5,7 @@
 #include <inttypes.h>
 
 #include "client/ctl/base/connect.h"
+#include "client/ctl/subcommands/retention.h"
 #include "client/ctl/subcommands/subcommands.h"
 #include "proto/base/base.h"
 
@@ -117,9 +118,15 @@ static int run_compaction(struct ctl *ctl)
     struct pawl_header *r;
     enum pawl_status st =
         pawl_compact(ctl->pawl, ctl->number, ctl->options.physical, &r);
+    bool is_compacted =
+        st == PAWL_OK || ctl_last_cause(ctl->pawl) == CAUSE_COMPACTED;
+    int code = ctl_report_with(ctl, st, ctl_header_result, r,
+                               "compacted revision %" PRId64 "\n", ctl->number);
 
-    return ctl_report_with(ctl, st, ctl_header_result, r,
-                           "compacted revision %" PRId64 "\n", ctl->number);
+    if (is_compacted) {
+        ctl_print_uncompacted_prefixes(ctl, ctl->number);
+    }
+    return code;
 }
 
 /* Defragments one endpoint after the other. The exit code is that of the last
@@ -283,8 +290,9 @@ const struct ctl_subcommand ctl_endpoint_subcommands[] = {
 
 const struct ctl_subcommand ctl_maintenance_subcommands[] = {
     {"compaction", nullptr, "REVISION", "discard the history before REVISION",
-     "Later revisions, and the latest value of every key, are kept. pawld\n"
-     "also compacts automatically: see its --auto-compaction-retention.\n",
+     "Later revisions, and the latest value of every key, are kept. So is\n"
+     "the history of retained prefixes, which the command names. pawld also\n"
+     "compacts automatically: see its --auto-compaction-retention.\n",
      .min = 1, .max = 1, .expected = "a revision", .prepare = parse_revision,
      .flags = {CTL_FLAG(physical)}, .run = run_compaction},
     {"defrag", nullptr, "", "reclaim the free space in state.db",

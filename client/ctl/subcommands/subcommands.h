@@ -14,6 +14,7 @@ extern const struct ctl_subcommand ctl_export_subcommands[],
     ctl_import_subcommands[];
 extern const struct ctl_subcommand ctl_lock_subcommands[];
 extern const struct ctl_subcommand ctl_guard_subcommands[];
+extern const struct ctl_subcommand ctl_retention_subcommands[];
 extern const struct ctl_subcommand ctl_lease_subcommands[];
 extern const struct ctl_subcommand ctl_member_subcommands[];
 extern const struct ctl_subcommand ctl_snapshot_subcommands[];

@@ -80,6 +80,14 @@ struct node_memory node_memory(const struct node *n)
     };
 }
 
+const char *node_retention_advice(const struct node *n)
+{
+    return kv_retention(applier_kv(n->applier))->n_prefixes > 0
+               ? ". Only 'pawlctl retention compact' or 'pawlctl retention "
+                 "remove' frees retained history"
+               : "";
+}
+
 const char *node_memory_full_message(const struct node *n, struct arena *arena)
 {
     struct node_memory m = node_memory(n);
@@ -92,10 +100,10 @@ const char *node_memory_full_message(const struct node *n, struct arena *arena)
         "the memory quota has been reached: the data uses %" PRIu64
         " bytes of memory, and --quota-memory-bytes on member %s is %" PRIu64
         "; delete keys and run 'pawlctl compaction REVISION' until 5%% of the "
-        "quota is free, or give that member more memory",
+        "quota is free, or give that member more memory%s",
         m.used_bytes,
         members_label(applier_member_set(n->applier), m.member).text,
-        m.quota_bytes);
+        m.quota_bytes, node_retention_advice(n));
 }
 
 /* Logs that the memory quota was reached, or that usage is below it again. */

@@ -25,6 +25,10 @@ struct node_memory node_memory(const struct node *n);
 /* If the memory is full, returns a message, allocated in the arena, with the
  * numbers and the remedy. Otherwise returns NULL. */
 const char *node_memory_full_message(const struct node *n, struct arena *arena);
+/* Returns a sentence about retained history, to be appended to advice on
+ * freeing space. It begins with a period, and is empty if nothing is retained.
+ */
+const char *node_retention_advice(const struct node *n);
 
 /* ---- for the other parts of the node ------------------------------------- */
 
