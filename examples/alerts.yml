@@ -154,6 +154,14 @@ groups:
         annotations:
           summary: "Memory usage on {{ $labels.instance }} is close to the quota"
           description: "Once the limit is reached, only reads and deletes work. Delete keys and compact, or give the members more memory."
+      # The members have the same history, so this fires once for the cluster.
+      - alert: PawlRetainedHistoryIsLarge
+        expr: max by (job) (pawl_retained_history_bytes{job="pawl"} / pawl_retained_history_limit_bytes{job="pawl"}) > 0.5
+        labels:
+          severity: warning
+        annotations:
+          summary: "The retained history has reached half of its limit"
+          description: "Above the limit, the largest prefix loses the older half of its history. See `pawlctl retention list`."
       # pawld rejects connections long before it runs out of file descriptors.
       - alert: PawlConnectionsRejected
         expr: increase(pawl_client_connections_rejected_total{job="pawl"}[5m]) > 0

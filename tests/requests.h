@@ -87,6 +87,15 @@ static inline ProtobufCBinaryData text_bytes(const char *text)
 #define TXN_COMMAND(...) COMMAND(TXN, txn, &TXN_REQUEST(__VA_ARGS__))
 #define COMPACT_COMMAND(...)                                                   \
     COMMAND(COMPACT, compact, CHANGE(Compact, compact, __VA_ARGS__))
+/* RETENTION_COMMAND(COMPACT, .prefix = p, .revision = 5). It has its level. */
+#define RETENTION_COMMAND(KIND, ...)                                           \
+    (&MESSAGE(Pawl__Command__V1__Command, pawl__command__v1__command,          \
+              .user = (char *)protobuf_c_empty_string, .level = 2,             \
+              .change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_RETENTION,     \
+              .retention = CHANGE(                                             \
+                  RetentionChange, retention_change,                           \
+                  .kind = PAWL__COMMAND__V1__RETENTION_CHANGE__KIND__##KIND,   \
+                  __VA_ARGS__)))
 #define SKIP_COMMAND(...)                                                      \
     COMMAND(SKIP_REVISIONS, skip_revisions,                                    \
             CHANGE(SkipRevisions, skip_revisions, __VA_ARGS__))

@@ -46,6 +46,8 @@ static bool load_row(struct applier *a, const struct changeset_row *row)
         return applier_load_auth(a, &row->auth);
     case CHANGESET_GUARD:
         return applier_load_guard(a, &row->guard);
+    case CHANGESET_RETENTION:
+        return kv_set_retention(applier_kv(a), &row->retention);
     case CHANGESET_REVMETA:
         return applier_load_revmeta(a, &row->revmeta);
     default:

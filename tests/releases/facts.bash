@@ -24,6 +24,14 @@ result_of() { # COMMAND...
         "\($command): \($path | join(".")) = \(.)"'
 }
 
+# Only members and clients of feature level 2 have these.
+retention_facts() {
+    {
+        result_of retention list | grep -v 'size' # the estimate and its limit may change
+        result_of history retained/ --prefix
+    } | LC_ALL=C sort
+}
+
 data_facts() {
     {
         result_of get '' --prefix

@@ -18,7 +18,19 @@ alarm() { # ACTION
     write_json maintenance/alarm "{\"action\":\"$1\",\"memberID\":1,\"alarm\":\"NOSPACE\"}"
 }
 
-# Writes every kind of data, with every kind of command. P is a letter from a to f. It is the
+# Uses every command of feature level 2. The keys that P names keep their history.
+write_retained() { # P
+    as_root retention add retained/
+    as_root put "retained/$1" first
+    as_root put "retained/$1" second
+    as_root del "retained/$1"
+    as_root retention add "$1-compacted/"
+    as_root retention compact "$1-compacted/" "$(as_root put "$1-compacted/k" x -w json | jq .header.revision)"
+    as_root retention add removed/
+    as_root retention remove removed/
+}
+
+# Writes every kind of data of level 1, with every kind of command. P is a letter from a to f. It is the
 # prefix of the keys, and also a lease id in hexadecimal. The alarm NOSPACE stays active.
 write_all() { # P
     local p=$1 lease=$((16#$1)) id

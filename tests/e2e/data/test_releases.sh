@@ -12,6 +12,10 @@ still_has() {
     prints_exactly '' env LC_ALL=C comm -23 "$1" <("$2")
 }
 
+check_retention() { # RELEASE
+    [ ! -e "$1/retention.txt" ] || check "it has the retained history" still_has "$1/retention.txt" retention_facts
+}
+
 # The write of keep-release, once more.
 is_applied_once() { # a or b
     post_as_root kv/put "{\"key\":\"$(encode "$1/once")\"}" \
@@ -24,6 +28,7 @@ for release in tests/releases/*/; do
     tar -C "$dir" -xf "$release/files.tar.gz"
     check "$release: the member starts" start_kept
     check "it has all data" still_has "$release/data.txt" data_facts
+    check_retention "$release"
     as_root alarm disarm >/dev/null
     check "a session of state.db works" is_applied_once a
     check "a session of the log works" is_applied_once b
@@ -37,5 +42,6 @@ for release in tests/releases/*/; do
         --name kept --data-dir "$dir/kept.data" 2>>"$dir/restore.log"
     check "the restored member starts" start_kept
     check "it has all data but alarms" still_has <(grep -v ^alarm "$release/data.txt") data_facts
+    check_retention "$release"
     cluster_stop "$dir"
 done

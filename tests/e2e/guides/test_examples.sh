@@ -266,6 +266,7 @@ at="s/REVISION/$(pawlctl get a -w json | jq .header.revision)/"
 check "compaction.md: hashes" until_true run job 'compaction.md: Compare the members' "$at"
 check "compaction.md: by hand" run job 'compaction.md: Manual compaction' "$at"
 
+check "history.md: a prefix is retained" run job 'history.md: Key history'
 check "history.md: look back" run job 'history.md: View and undo changes' "s/--at 10m/--at 0s/"
 check "history.md: the change is undone" value_is app/workers 4
 check "history.md: export and import" run job 'history.md: Export and import'
@@ -287,6 +288,10 @@ commit_pool_size 2000
 check "history.md: the job" run deploy "$in_step 2" "s/ -- / --ttl 1h -- /"
 good=$(sed -n 's/^imported on top of revision \([0-9]*\).*/\1/p' "$dir/deploy/output")
 check "history.md: the job has imported the commit" value_is shop/db/pool.yaml 'size: 2000'
+check "history.md: the commit of the change is known" \
+    prints 'Ann: size 2000' ctl get shop-commit --rev "$((good + 1))"
+check "history.md: the job runs again" run deploy "$in_step 2"
+check_equal "history.md: the commit is recorded once" 1 "$(ctl get shop-commit -w json | jq '.kvs[0].version')"
 check "history.md: the bad change is found" run deploy 'history.md: Revert a bad change'
 check "history.md: it is reverted" run deploy 'history.md: Revert a bad change 2' "s/GOOD/$good/"
 check "history.md: the good value is back" value_is shop/db/pool.yaml 'size: 20'

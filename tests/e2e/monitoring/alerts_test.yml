@@ -234,6 +234,8 @@ tests:
       - {series: 'pawl_tls_client_certificate_expiry_timestamp_seconds{job="pawl", instance="c"}', values: '0x31'}
       - {series: 'pawl_cluster_id_mismatch{job="pawl", instance="a"}', values: '0x20 1x10'}
       - {series: 'pawl_data_memory_bytes{job="pawl", instance="a"}', values: '89x20 91x10'}
+      - {series: 'pawl_retained_history_bytes{job="pawl", instance="a"}', values: '50x20 51x10'}
+      - {series: 'pawl_retained_history_limit_bytes{job="pawl", instance="a"}', values: '100x31'}
       - {series: 'pawl_data_memory_quota_bytes{job="pawl", instance="a"}', values: '100x31'}
       - {series: 'etcd_mvcc_db_total_size_in_bytes{job="pawl", instance="a"}', values: '89x31'}
       - {series: 'etcd_server_quota_backend_bytes{job="pawl", instance="a"}', values: '100x31'}
@@ -323,6 +325,15 @@ tests:
             exp_annotations:
               summary: "Memory usage on a is close to the quota"
               description: "Once the limit is reached, only reads and deletes work. Delete keys and compact, or give the members more memory."
+      - eval_time: 19m
+        alertname: PawlRetainedHistoryIsLarge
+      - eval_time: 30m
+        alertname: PawlRetainedHistoryIsLarge
+        exp_alerts:
+          - exp_labels: {job: pawl, severity: warning}
+            exp_annotations:
+              summary: "The retained history has reached half of its limit"
+              description: "Above the limit, the largest prefix loses the older half of its history. See `pawlctl retention list`."
       - eval_time: 19m
         alertname: PawlConnectionsRejected
       - eval_time: 30m

@@ -397,6 +397,70 @@ TEST(WAT13_WAT27_H5_a_compacted_start_is_created_then_canceled)
     close_stream(&s);
 }
 
+/* The prefix a is retained from revision 3 on. A recovery has lost 5 to 9. */
+static void write_retained_history(void)
+{
+    one_node_put("a", "1", 0);
+    one_node_put("a", "2", 0);
+    one_node_apply(COMPACT_COMMAND(.revision = 3));
+    one_node_apply(RETENTION_COMMAND(ADD, .prefix = text_bytes("a")));
+    one_node_delete("a", "");
+    one_node_apply(SKIP_COMMAND(.revision = 10));
+    one_node_put("a", "3", 0);
+    one_node_apply(COMPACT_COMMAND(.revision = 11));
+}
+
+TEST(watch_inside_a_retained_prefix_starts_before_the_compacted_revision)
+{
+    Etcdserverpb__WatchCreateRequest rq = create_of("a", "b");
+    struct stream s;
+
+    write_retained_history();
+    open_stream(&s);
+    rq.start_revision = 3;
+    rq.prev_kv = true;
+    create(&s, rq);
+    expect(&s, "0 created @11\n0 @11 a=2@3 -a@4(2@3) a=3@11\n");
+    watch_from(&s, "a", "", 2);
+    expect(&s, "1 created @11\n1 canceled compacted=3 @0\n");
+    watch_from(&s, "a", "c", 3);
+    expect(&s, "2 created @11\n2 canceled compacted=11 @0\n");
+    rq.range_end = (ProtobufCBinaryData){1, (uint8_t[]){0}};
+    create(&s, rq);
+    expect(&s, "3 created @11\n3 canceled compacted=11 @0\n");
+    close_stream(&s);
+}
+
+TEST(watch_does_not_start_at_a_revision_that_a_recovery_has_lost)
+{
+    struct stream s;
+
+    write_retained_history();
+    open_stream(&s);
+    watch_from(&s, "a", "", 5);
+    expect(&s, "0 created @11\n0 canceled compacted=10 @0\n");
+    watch_from(&s, "a", "", 10);
+    expect(&s, "1 created @11\n1 @11 a=3@11\n");
+    close_stream(&s);
+}
+
+/* The first batch of events ends just before the lost revisions. */
+TEST(watch_passes_the_revisions_that_a_recovery_has_lost)
+{
+    struct stream s;
+
+    one_node_apply(RETENTION_COMMAND(ADD, .prefix = text_bytes("a")));
+    for (int i = 0; i < 1000; i++) {
+        one_node_put("a", "x", 0);
+    }
+    one_node_apply(SKIP_COMMAND(.revision = 2000));
+    one_node_put("a", "x", 0);
+    open_stream(&s);
+    watch_from(&s, "a", "", 2);
+    one_node_until(s.n_events == 1001);
+    close_stream(&s);
+}
+
 TEST(WAT14_a_negative_start_is_rejected)
 {
     struct stream s;

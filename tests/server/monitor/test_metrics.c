@@ -64,6 +64,16 @@ TEST(member_reports_its_versions)
     check_metric("pawl_cluster_feature_level", ==, 1);
 }
 
+TEST(retained_history_grows_with_overwritten_values)
+{
+    one_node_apply(RETENTION_COMMAND(ADD, .prefix = text_bytes("a/")));
+    one_node_put("a/k", text_of_size(1000), 0);
+    check_metric("pawl_retained_history_bytes", ==, 0);
+    one_node_put("a/k", "", 0);
+    check_metric("pawl_retained_history_bytes", >, 1000);
+    check_metric("pawl_retained_history_limit_bytes", ==, 256 * MIB);
+}
+
 TEST(keys_and_revisions_follow_writes_and_compactions)
 {
     double empty = metric("pawl_data_memory_bytes");

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "server/monitor/problems.h"
+#include "server/node/internal.h"
 #include "tests/server/fixture/one_node.h"
 
 #define HOUR_MS (3600 * 1000)
@@ -71,6 +72,21 @@ TEST(write_backlog_is_reported_for_a_minute)
     ck_assert(warns("limit", "too many were pending"));
     one_node_pass_ms(61000);
     ck_assert(!warns("limit", ""));
+}
+
+TEST(retained_history_is_reported_from_half_of_its_limit)
+{
+    const char *value = arena_printf(&one_node.arena, "%*s", 10000, "");
+
+    one_node.node->config.backend_quota_bytes = 4 * 30000;
+    one_node_apply(RETENTION_COMMAND(ADD, .prefix = text_bytes("a/")));
+    one_node_put("a/k", value, 0);
+    one_node_put("a/k", value, 0);
+    ck_assert(!warns("retention", ""));
+    one_node_put("a/k", value, 0);
+    ck_assert(warns("retention", "has reached half of its limit"));
+    one_node_put("a/k", value, 0);
+    ck_assert(warns("retention", "has reached its limit"));
 }
 
 int main(void)

@@ -66,6 +66,18 @@ TEST(J9_only_the_first_use_needs_all_members)
     ck_assert_int_eq(use_new_feature(follower), ST_OK);
 }
 
+TEST(J9_old_learner_rejects_a_new_feature_while_it_is_connected)
+{
+    three_nodes_make_learner(w, other);
+    restart(other, false);
+    ck_assert_int_eq(use_new_feature(follower), ST_CLUSTER_NOT_UPGRADED);
+    ck_assert_uint_eq(node_member_below_level(w->members[leader - 1].node,
+                                              next_release.level),
+                      other);
+    restart(other, true);
+    ck_assert_int_eq(use_new_feature(follower), ST_OK);
+}
+
 TEST(J9_old_or_unreachable_learner_does_not_reject_a_new_feature)
 {
     three_nodes_make_learner(w, other);

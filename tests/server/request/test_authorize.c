@@ -204,6 +204,11 @@ static const struct row {
     {"/pawl.v1.Guards/Remove", "anna", "{\"prefix\":<a/>}", DENIED},
     {"/pawl.v1.Guards/List", "anna", "{}", DENIED},
 
+    {"/pawl.v1.Retention/Add", "anna", "{\"prefix\":<a/>}", DENIED},
+    {"/pawl.v1.Retention/Compact", "anna", "{\"prefix\":<a/>}", DENIED},
+    {"/pawl.v1.Retention/Remove", "anna", "{\"prefix\":<a/>}", DENIED},
+    {"/pawl.v1.Retention/List", "anna", "{}", DENIED},
+
     {"/pawl.v1.KV/Put", "anna", "{\"key\":<b>}", DENIED},
     {"/pawl.v1.KV/DeleteRange", "anna", "{\"key\":<b>}", DENIED},
     {"/pawl.v1.KV/Txn", "anna",

@@ -168,6 +168,9 @@ static const char *const every_write[][2] = {
     {"/v3electionpb.Election/Resign", "{" LEADER "}"},
     {"/pawl.v1.Guards/Add", "{\"prefix\":<g/>,\"lock\":<a/lock>}"},
     {"/pawl.v1.Guards/Remove", "{\"prefix\":<old/>}"},
+    {"/pawl.v1.Retention/Add", "{\"prefix\":<new/>}"},
+    {"/pawl.v1.Retention/Compact", "{\"prefix\":<old/>,\"revision\":2}"},
+    {"/pawl.v1.Retention/Remove", "{\"prefix\":<old/>}"},
 };
 
 TEST(J1_every_method_with_a_sequence_is_replayed,
@@ -179,6 +182,7 @@ TEST(J1_every_method_with_a_sequence_is_replayed,
 
     users_apply("{\"lock_acquire\":{\"name\":<a/held>,\"lease\":11}}");
     users_apply("{\"guard\":{\"prefix\":<old/>,\"lock\":<a/held>}}");
+    users_apply("{\"retention\":{\"kind\":\"ADD\",\"prefix\":<old/>}}");
     first = send_with("64", method, request);
     ck_assert_status(first, ST_OK);
     before = revision();

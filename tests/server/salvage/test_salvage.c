@@ -249,7 +249,7 @@ static void write_and_remove_keys(void)
     }
 }
 
-static void write_history(size_t n_members, bool has_free_pages)
+static void write_history(size_t n_members, bool has_free_pages, bool retains)
 {
     state_machine_configure(&model, n_members);
     state_machine_add_user(&model, AUTH_ROOT, nullptr);
@@ -260,6 +260,12 @@ static void write_history(size_t n_members, bool has_free_pages)
     (void)run(GRANT_COMMAND(.id = SESSION, .ttl = 60, .is_session = true));
     session_index = n_entries;
     put("leased", 1, SESSION);
+    for (int i = 0; retains && i < 4; i++) {
+        (void)run(RETENTION_COMMAND(ADD, .prefix = text_bytes("a/")));
+        (void)run(RETENTION_COMMAND(ADD, .prefix = text_bytes("b/")));
+        put("a/k", 1000, 0); /* the revisions 3, 5, 7 and 9 */
+        put("b/k", 1000, 0);
+    }
     put("large", 30000, 0);
     write_randomly(150);
     (void)run(COMPACT_COMMAND(.revision = state_machine_revision(&model) - 10));
@@ -294,6 +300,7 @@ struct shape {
     size_t lag;       /* each member has applied this many entries fewer */
     bool has_crashed; /* state.db has a WAL, and the last write has no marker */
     bool has_whole_log, has_free_pages;
+    bool retains; /* the prefixes a/ and b/ are retained */
 };
 
 static void write_state(raft_id id, size_t applied, bool has_crashed)
@@ -380,7 +387,7 @@ static void make_cluster(struct shape s)
     state_machine_init(&model, nullptr, nullptr);
     model.before_entry = record;
     n_entries = n_puts = 0;
-    write_history(s.n_members, s.has_free_pages);
+    write_history(s.n_members, s.has_free_pages, s.retains);
     for (raft_id id = 1; id <= s.n_members; id++) {
         ck_assert_int_eq(files_make_directory(TEXT("%d", (int)id)), 0);
         write_state(id, n_entries - ONLY_IN_LOG - s.lag * (id - 1),
@@ -1099,6 +1106,56 @@ TEST(F2_three_members_that_each_lost_another_table_lose_nothing)
             assert_complete("123");
         }
     }
+}
+
+/* ---- retained prefixes --------------------------------------------------- */
+
+#define RETAINED_FROM(prefix)                                                  \
+    sql("new.db", "SELECT high FROM retention WHERE prefix = CAST('" prefix    \
+                  "' AS BLOB)")
+#define RETAINED_ROWS                                                          \
+    sql("new.db", "SELECT count(*) FROM revisions WHERE mod_revision "         \
+                  "BETWEEN 3 AND 10")
+
+/* Member 3 still has all compacted rows, and only some of them are retained. */
+TEST(F2_retained_history_comes_from_another_member, .runs = 4)
+{
+    static const char *const tables[] = {"retention", "levels", "revisions"};
+
+    make_cluster((struct shape){3, .retains = true});
+    write_log(1, entries, n_entries - 35, n_entries, true);
+    (void)sql("3/state.db", "DELETE FROM checks");
+    (void)sql("1/state.db", "DELETE FROM revisions WHERE mod_revision = 5");
+    if (_i < 3) {
+        lose_page(1, root_of(tables[_i]));
+    }
+    assert_complete("13");
+    ck_assert_int_eq(RETAINED_FROM("a/"), -1);
+    ck_assert_int_eq(RETAINED_ROWS, 8);
+}
+
+TEST(F2_retained_prefix_begins_after_its_lost_value)
+{
+    make_cluster((struct shape){1, .retains = true});
+    (void)sql("1/state.db", CORRUPT_LARGE(ROW("a/k", 2)));
+    (void)sql("1/state.db", CORRUPT_LARGE(ROW("a/k", 1)));
+    assert_complete("1");
+    ck_assert_int_eq(RETAINED_FROM("a/"), 7);
+    ck_assert_int_eq(RETAINED_FROM("b/"), -1);
+    ck_assert_int_eq(sql("new.db", "SELECT max(low) FROM retention"), 0);
+}
+
+TEST(F2_revision_that_drops_a_lost_key_is_not_part_of_the_history)
+{
+    int64_t revision;
+
+    make_cluster((struct shape){1, .retains = true});
+    revision = state_machine_revision(&model);
+    (void)sql("1/state.db", CORRUPT_LARGE(ROW("a/k", 4)));
+    ck_assert_uint_eq(assert_loss("1", "the key \"a/k\""), 1);
+    ck_assert_int_eq(RETAINED_FROM("a/"), revision + 1);
+    ck_assert_int_eq(RETAINED_FROM("b/"), -1);
+    ck_assert_int_eq(sql("new.db", "SELECT max(low) FROM retention"), revision);
 }
 
 /* ---- the logs ------------------------------------------------------------ */
