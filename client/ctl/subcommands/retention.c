@@ -43,12 +43,10 @@ void ctl_print_uncompacted_prefixes(struct ctl *ctl, int64_t revision)
     }
     for (size_t i = 0; i < r->n_prefixes; i++) {
         if (r->prefixes[i]->oldest_revision < revision) {
-            const char *prefix = prefix_text(ctl, r->prefixes[i]->prefix);
-
             fprintf(ctl->err,
                     "The older history of %s is retained. To erase it too, run "
-                    "'pawlctl retention compact %s %" PRId64 "'.\n",
-                    prefix, prefix, revision);
+                    "'pawlctl retention compact PREFIX %" PRId64 "'.\n",
+                    prefix_text(ctl, r->prefixes[i]->prefix), revision);
         }
     }
     pawl_free(r);

@@ -50,7 +50,7 @@ good_time=$(quiet_second)
 quietly ctl put /app/pool 2000
 quietly ctl --user app:app del /app/flag
 history=$(changes)
-check "a compaction names the prefix" prints "pawlctl retention compact /app/ " ctl compaction "$(put other x)"
+check "a compaction names the prefix" prints "history of /app/ is retained" ctl compaction "$(put other x)"
 check "other keys are compacted" fails_with compacted ctl get other --rev "$good"
 check "the history stays" has_changes "$history"
 check "a user reads a deleted key at a time" value_is /app/flag on --user app:app --at "$good_time"

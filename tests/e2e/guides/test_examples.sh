@@ -285,7 +285,7 @@ in_step='history.md: Sync configuration from git'
 commit_pool_size 20
 check "history.md: a checkout is imported" run deploy "$in_step" "s,REPOSITORY,$dir/shop.git,"
 commit_pool_size 2000
-check "history.md: the job" run deploy "$in_step 2" "s/ -- / --ttl 1h -- /"
+check "history.md: the job" run deploy "$in_step 2" "1s/ -- / --ttl 1h -- /"
 good=$(sed -n 's/^imported on top of revision \([0-9]*\).*/\1/p' "$dir/deploy/output")
 check "history.md: the job has imported the commit" value_is shop/db/pool.yaml 'size: 2000'
 check "history.md: the commit of the change is known" \
@@ -297,6 +297,9 @@ check "history.md: it is reverted" run deploy 'history.md: Revert a bad change 2
 check "history.md: the good value is back" value_is shop/db/pool.yaml 'size: 20'
 check "history.md: the commit is reverted" run deploy 'history.md: Revert a bad change 3'
 check "history.md: git and pawl agree" grep -qx 'no changes' "$dir/deploy/output"
+
+check "compaction.md: a prefix is compacted and removed" \
+    run job 'compaction.md: Retained prefixes' "s,PREFIX,shop/,; s/REVISION/$good/"
 
 check "exactly-once.md: a put, twice" until_true run job 'exactly-once.md: How to use it' \
     "s/127.0.0.1:2379/$(pawlctl endpoint health 2>/dev/null | awk '/is healthy/ { print $1; exit }')/; /v3.kv.put/,\$H; \$G"
