@@ -473,8 +473,8 @@ static bool collect_keys(struct joiner *j, const struct identify_round *r)
 /*
  * Of the initial members that were asked for a new cluster, the one with the
  * lowest id creates it. Returns NULL if none was asked. After a restore, a
- * member without checks_bootstrap takes precedence, because it might discard
- * the entries of this version, and then serve without them.
+ * member without checks_bootstrap (pawl 1.0 to 1.2) takes precedence, because
+ * it might discard the entries of this version, and then serve without them.
  */
 static const struct member *find_creator(const struct joiner *j,
                                          const struct identify_round *r)

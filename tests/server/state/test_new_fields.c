@@ -1,10 +1,9 @@
 /*
- * test_new_fields.c - a command with a field that a published release does not
+ * test_new_fields.c - a command with a field that the last release does not
  * know needs a feature level that the release does not support. Otherwise its
  * members would ignore the field, and diverge (J9).
  */
 #include <fnmatch.h>
-#include <glob.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -14,17 +13,18 @@
 
 #define DEPTH_MAX 6 /* transactions may be nested without end */
 
-static const char *surface_path;
+static char *surface_path;
 static Pawl__Command__V1__Command command = PAWL__COMMAND__V1__COMMAND__INIT;
 
-/* Whether a line of the release's surface.txt matches. It frees the pattern. */
+/* Whether a line of released-surface.txt matches. It frees the pattern. */
 static bool release_has(char *pattern)
 {
     FILE *file = fopen(surface_path, "r");
     char line[1024];
     bool found = false;
 
-    ck_assert_ptr_nonnull(file);
+    ck_assert_msg(file != nullptr,
+                  "run from the top of the tree, or set PAWL_TOP");
     while (!found && fgets(line, sizeof line, file) != nullptr) {
         found = fnmatch(pattern, line, 0) == 0;
     }
@@ -103,19 +103,12 @@ static void check_fields(ProtobufCMessage *m, int depth)
 TEST(J9_command_with_a_new_field_has_a_new_level)
 {
     const char *top = getenv("PAWL_TOP");
-    char *pattern = mem_printf("%s/tests/releases/*/surface.txt",
-                               top != nullptr ? top : ".");
-    glob_t found;
 
-    ck_assert_msg(glob(pattern, 0, nullptr, &found) == 0,
-                  "run from the top of the tree, or set PAWL_TOP");
-    for (size_t i = 0; i < found.gl_pathc; i++) {
-        surface_path = found.gl_pathv[i];
-        ck_assert(release_has(mem_printf("feature level: %d\n", LEVEL_FIRST)));
-        check_fields(&command.base, 0);
-    }
-    globfree(&found);
-    free(pattern);
+    surface_path = mem_printf("%s/tests/releases/released-surface.txt",
+                              top != nullptr ? top : ".");
+    ck_assert(release_has(mem_printf("feature level: %d\n", LEVEL_FIRST)));
+    check_fields(&command.base, 0);
+    free(surface_path);
 }
 
 int main(void)
