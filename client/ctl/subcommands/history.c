@@ -360,6 +360,16 @@ static void describe_history(struct ctl_printer *p, const void *result)
     ctl_record(p, fields, "{changes}");
 }
 
+/* Returns true if compacted changes may be missing from the sorted list. Even
+ * within --limit, it can have older changes of some keys, but no old deletes.
+ */
+static bool reaches_compaction(const struct history *h)
+{
+    return h->compact_revision > 0 &&
+           (!h->more || h->n == 0 ||
+            h->entries[h->n - 1].change.revision <= h->compact_revision);
+}
+
 static int run_history(struct ctl *ctl)
 {
     struct pawl_bytes key = pawl_text(ctl->arguments[0]);
@@ -375,8 +385,7 @@ static int run_history(struct ctl *ctl)
     }
     keep_newest(ctl, &h);
     ctl_print(ctl->out, &ctl->options, describe_history, &h);
-    if (!h.more && h.compact_revision > 0 &&
-        ctl_is_human_readable(&ctl->options)) {
+    if (reaches_compaction(&h) && ctl_is_human_readable(&ctl->options)) {
         fflush(ctl->out);
         ctl_print_history_start(ctl->err, h.compact_revision, h.compact_time_s);
     }

@@ -55,6 +55,7 @@ check "other keys are compacted" fails_with compacted ctl get other --rev "$good
 check "the history stays" has_changes "$history"
 check "a user reads a deleted key at a time" value_is /app/flag on --user app:app --at "$good_time"
 check "a wider range says where it begins" prints 'History is available from' ctl history /app --prefix
+check "also if --limit cuts it off" prints 'History is available from' ctl history /app --prefix --limit 1
 check "and cannot be compared" fails_with compacted ctl diff /app "$good"
 check "the list has the oldest revision" prints_line '^/app/ +[0-9]+ B +1 ' ctl retention list
 
