@@ -124,11 +124,29 @@ static int prepare_compact(struct ctl *ctl)
                            ctl->arguments[1]);
 }
 
+/* Looks up the revision of a time. A time before the history stands for its
+ * oldest revision, so that a job with a fixed age succeeds from the start. */
+static enum pawl_status find_revision(struct ctl *ctl)
+{
+    struct ctl_history_point *to = &ctl->options.to;
+    struct pawl_history_result *r = nullptr;
+
+    if (to->time_s != 0 &&
+        pawl_history(ctl->pawl, pawl_text(ctl->arguments[0]),
+                     &(struct pawl_history_options){.limit = 1},
+                     &r) == PAWL_OK &&
+        to->time_s < r->compact_time_s) {
+        *to = (struct ctl_history_point){.revision = r->compact_revision};
+    }
+    pawl_free(r);
+    return ctl_find_revision(ctl, to);
+}
+
 static int run_compact(struct ctl *ctl)
 {
     Pawl__V1__CompactRetentionRequest m =
         PAWL__V1__COMPACT_RETENTION_REQUEST__INIT;
-    enum pawl_status st = ctl_find_revision(ctl, &ctl->options.to);
+    enum pawl_status st = find_revision(ctl);
     int64_t compacted;
     int code;
 

@@ -95,6 +95,8 @@ compact
 check "a secret outlives the cluster's compaction" value_is /app/password old --rev "$secret"
 check "compacting the prefix too needs no more" prints_no_line 'pawlctl compaction' ctl retention compact /app/ "$new"
 check "the secret is erased" fails_with compacted ctl get /app/password --rev "$secret"
+check "an age beyond the history discards nothing" prints "before revision $new " ctl retention compact /app/ 365d
+check "but needs a retained prefix" fails_with 'not retained' ctl retention compact /typo/ 365d
 check "compacting only the prefix says what is left" \
     prints "pawlctl compaction" ctl retention compact /app/ "$(put other y)"
 
