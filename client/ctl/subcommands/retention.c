@@ -91,12 +91,12 @@ static int change(struct ctl *ctl, const void *request, const char *text,
                              &r);
     int code;
 
+    *compacted = r != nullptr ? r->compact_revision : 0;
     if (st == PAWL_UNSUPPORTED) {
         ctl_error(ctl, "the server cannot retain history; upgrade all members "
                        "to pawl 1.4.0 or later");
         return ctl_exit_of(st);
     }
-    *compacted = r != nullptr ? r->compact_revision : 0;
     code = ctl_report_with(ctl, st, ctl_plain_message, r,
                            "The history of %s %s\n", ctl->arguments[0], text);
     fflush(ctl->out);
