@@ -333,15 +333,36 @@ static void show_node_upgrades_and_limits(const struct cluster_stats *stats)
 {
     (void)printf("upgrades: %" PRIu64 " rollbacks, %" PRIu64
                  " runs that used the next level, %" PRIu64
-                 " old members that stopped, %" PRIu64 " that did not start\n",
+                 " old members that stopped, %" PRIu64
+                 " that did not start, %" PRIu64
+                 " rejections for an old learner\n",
                  stats->rollbacks, stats->levels_used, stats->too_old_exits,
-                 stats->too_old_starts);
+                 stats->too_old_starts, stats->old_learner_rejections);
     (void)printf("limits: %" PRIu64 " runs that ended at a quota, %" PRIu64
                  " learners that were too small, %" PRIu64
                  " dead read replicas, %" PRIu64
                  " snapshots sent in place of the leader\n",
                  stats->quotas_freed, stats->too_small_exits,
                  stats->dead_replicas, stats->delegated_snapshots);
+}
+
+static void show_node_retention(const struct cluster_stats *stats)
+{
+    (void)printf(
+        "retention: %" PRIu64 " prefixes added (%" PRIu64
+        " first ones during a snapshot copy), %" PRIu64 " compacted, %" PRIu64
+        " removed, %" PRIu64 " compacted by the leader, %" PRIu64
+        " freed after the faults; %" PRIu64 " stored rows compared\n",
+        stats->prefixes_added, stats->first_prefixes_in_copy,
+        stats->prefixes_compacted, stats->prefixes_removed,
+        stats->prefixes_limited, stats->prefixes_freed, stats->compared_rows);
+    (void)printf("retention: %" PRIu64 " ranges (%" PRIu64
+                 " deleted keys), %" PRIu64 " changes and %" PRIu64
+                 " events from retained history; %" PRIu64
+                 " ranges refused across a prefix, %" PRIu64 " before one\n",
+                 stats->retained_reads, stats->retained_deleted_keys,
+                 stats->retained_changes, stats->retained_events,
+                 stats->reads_across_prefix, stats->reads_before_prefix);
 }
 
 static void show_node_snapshots(const struct cluster_stats *stats)
@@ -366,6 +387,7 @@ static void show_node(const struct cluster_stats *stats)
     show_node_storage(stats);
     show_node_outages(stats);
     show_node_upgrades_and_limits(stats);
+    show_node_retention(stats);
     show_node_snapshots(stats);
 }
 
@@ -450,12 +472,18 @@ static bool is_wanted(const struct run_options *o, const char *only)
     if (strcmp(only, "quorum") == 0) {
         return o->has_slow_quorum;
     }
+    if (strcmp(only, "retention") == 0) {
+        return o->retention_percent > 0;
+    }
+    if (strcmp(only, "upgrades") == 0) { /* among membership changes */
+        return o->upgrade_percent > 0 && o->change_every_us > 0;
+    }
     if (strcmp(only, "hangs") == 0) {
         return o->hangs > 0;
     }
     (void)fprintf(stderr,
-                  "sim: --only takes volumes, limits, minority, quorum or "
-                  "hangs, not %s\n",
+                  "sim: --only takes volumes, limits, minority, quorum, "
+                  "retention, upgrades or hangs, not %s\n",
                   only);
     exit(2);
 }
@@ -729,7 +757,7 @@ static int usage(void)
     (void)fprintf(stderr,
                   "usage: sim [--target core|node|operator|all] [--seed SEED] "
                   "[--runs RUNS] [--time 8h] [--jobs N] [--trace] [--only "
-                  "volumes|limits|minority|quorum|hangs]\n");
+                  "volumes|limits|minority|quorum|retention|upgrades|hangs]\n");
     return 2;
 }
 

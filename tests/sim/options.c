@@ -490,6 +490,27 @@ static void draw_outages(struct run_options *o)
     }
 }
 
+/*
+ * A third of the runs retain prefixes, which matters only with compactions.
+ * Those would keep the volumes from filling.
+ */
+static void draw_retention(struct run_options *o)
+{
+    struct rng g;
+
+    rng_init(&g, o->seed ^ 0x72657461696e6564);
+    if (rng_below(&g, 3) > 0) {
+        return;
+    }
+    o->retention_percent = (unsigned)between(&g, 10, 50);
+    o->prefix_change_percent = (unsigned)log_between(&g, 1, 30);
+    o->compacts_history |= o->volume_bytes == 0;
+    if (rng_below(&g, 2)) {
+        o->retention_begin_us = between(&g, 0, o->length_us * 3 / 4);
+        o->copy_step_pages = 1;
+    }
+}
+
 void options_draw_cluster(struct run_options *o, uint64_t seed)
 {
     static const unsigned sizes[] = {1, 2, 3, 3, 3, 3, 4, 5, 5, 6, 7};
@@ -561,6 +582,7 @@ void options_draw_cluster(struct run_options *o, uint64_t seed)
     draw_outages(o);
     o->has_priorities = seed % 4 == 1;
     volumes_draw(o);
+    draw_retention(o);
     slow_quorum_draw(o);
     minority_draw(o);
 }
@@ -639,7 +661,7 @@ void options_show(const struct run_options *o, char *text, size_t size)
             "keep=%zu slots=%u change-every=%" PRIu64 "ms slowdown=%" PRIu64
             " lookup=%" PRIu64 "ms lookup-failure=%u%%"
             " request=%ums isolate=%u "
-            "stalls=%u volume=%" PRIu64 " upgrade=%u%%%s%s%s",
+            "stalls=%u volume=%" PRIu64 " upgrade=%u%% retention=%u%%%s%s%s",
             o->hangs, o->thin_links, o->freezes, o->stops, o->suspends,
             o->breaks, o->bit_flips, o->misdirected, o->lost_writes,
             o->disjoint, o->divergences, o->wipes, o->drift_percent,
@@ -648,7 +670,8 @@ void options_show(const struct run_options *o, char *text, size_t size)
             o->change_every_us / 1000, o->slowdown, o->lookup_us / 1000,
             o->lookup_failure / 10000, o->request_timeout_ms,
             o->isolating_transfers, o->disk_stall_timeouts, o->volume_bytes,
-            o->upgrade_percent, o->has_priorities ? " priorities" : "",
+            o->upgrade_percent, o->retention_percent,
+            o->has_priorities ? " priorities" : "",
             o->has_slow_minority ? " slow-minority" : "",
             o->has_slow_quorum ? " slow-quorum" : "");
     }

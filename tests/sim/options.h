@@ -134,6 +134,12 @@ struct run_options {
     bool has_priorities;    /* each start draws a --leader-priority */
     /* The share of starts that run the next release. */
     unsigned upgrade_percent;
+    /* The share of operations of clients/retention.h; 0: no prefix is ever
+     * retained. Of those, the share that changes a prefix. */
+    unsigned retention_percent, prefix_change_percent;
+    /* The first prefix is added from this time on, or as soon as a member
+     * copies its state for a snapshot. */
+    uint64_t retention_begin_us;
 };
 
 void options_draw(struct run_options *o, uint64_t seed);

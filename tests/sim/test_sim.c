@@ -215,6 +215,53 @@ TEST(F7_writes_succeed_and_members_catch_up_with_different_limits,
     check_stats(wanted, sizeof wanted / sizeof wanted[0]);
 }
 
+TEST(E6_old_reads_match_the_model_while_retained_prefixes_change,
+     .tags = "slow")
+{
+    struct cluster_stats sum = {};
+    const struct wanted wanted[] = {
+        {&sum.prefixes_added, 20},      {&sum.prefixes_compacted, 10},
+        {&sum.prefixes_removed, 10},    {&sum.prefixes_limited, 1},
+        {&sum.prefixes_freed, 3},       {&sum.first_prefixes_in_copy, 1},
+        {&sum.retained_reads, 100},     {&sum.retained_deleted_keys, 10},
+        {&sum.retained_changes, 20},    {&sum.retained_events, 20},
+        {&sum.reads_across_prefix, 10}, {&sum.reads_before_prefix, 10},
+        {&sum.compared_rows, 100},
+    };
+
+    for (uint64_t seed = 1;
+         seed < 3000 && !has_stats(wanted, ARRAY_LENGTH(wanted)); seed++) {
+        struct run_options o;
+        struct cluster *c;
+
+        options_draw_cluster(&o, seed);
+        if (o.retention_percent > 0) {
+            c = run_cluster(seed);
+            add_stats(&sum, &c->stats, sizeof sum);
+            cluster_free(c);
+        }
+    }
+    check_stats(wanted, ARRAY_LENGTH(wanted));
+}
+
+TEST(J9_old_learner_prevents_the_first_use_of_a_level, .tags = "slow")
+{
+    uint64_t n_rejections = 0;
+
+    for (uint64_t seed = 1; seed < 3000 && n_rejections == 0; seed++) {
+        struct run_options o;
+        struct cluster *c;
+
+        options_draw_cluster(&o, seed);
+        if (o.upgrade_percent > 0 && o.change_every_us > 0) {
+            c = run_cluster(seed);
+            n_rejections += c->stats.old_learner_rejections;
+            cluster_free(c);
+        }
+    }
+    ck_assert_uint_gt(n_rejections, 0);
+}
+
 TEST(O12_slow_minority_does_not_delay_the_other_members, .tags = "slow")
 {
     struct cluster_stats sum = {};
@@ -450,6 +497,8 @@ TEST(sample_with_an_operator_has_every_kind_of_incident, .tags = "slow")
         {&sum.added_with_old_flags, 1},
         {&sum.joins_with_shared_flags, 1},
         {&sum.wrong_forces, 1},
+        {&sum.retained_reads, 20},
+        {&sum.lost_reads, 5},
     };
     const size_t n = sizeof wanted / sizeof wanted[0];
 

@@ -10,6 +10,7 @@
 #include "etcd/v3election.pb-c.h"
 #include "etcd/v3lock.pb-c.h"
 #include "pawl.pb-c.h"
+#include "tests/sim/clients/retention.h"
 #include "tests/sim/node/cluster.h"
 #include "tests/sim/node/observe.h"
 
@@ -32,7 +33,7 @@ bool call_is_for(const struct op *op)
            op->kind == OP_ACQUIRE || op->kind == OP_PROCLAIM ||
            op->kind == OP_LEADER || op->kind == OP_INCREMENT ||
            op->kind == OP_MONOTONIC || op->kind == OP_RENEW ||
-           op->kind == OP_HEALTH ||
+           op->kind == OP_HEALTH || retention_is_for(op) ||
            (op->kind == OP_RELEASE && op->service != LOCKS_PAWL);
 }
 
@@ -150,6 +151,10 @@ void call_start(struct process *p, const struct op *op, struct client_call *a,
     Grpc__Health__V1__HealthCheckRequest health =
         GRPC__HEALTH__V1__HEALTH_CHECK_REQUEST__INIT;
 
+    if (retention_is_for(op)) {
+        retention_call(p, op, a, arena);
+        return;
+    }
     if (op->fenced) {
         guard(op, a, arena);
     }
@@ -218,13 +223,15 @@ static const enum status results[] = {
     ST_SHARED_LOCK_READ_ONLY,
     ST_GUARDED,
     ST_COMPARISON_FAILED,
+    ST_RETENTION_OVERLAP,
+    ST_NOT_RETAINED,
 };
 
 /* The errors of a request that was never proposed to a leader. */
 static const enum status rejections[] = {
     ST_NO_LEADER,     ST_TOO_MANY_REQUESTS,         ST_STOPPED,
     ST_NOT_CAUGHT_UP, ST_NOT_SUPPORTED_FOR_LEARNER, ST_OVERLOADED,
-    ST_NO_SPACE,
+    ST_NO_SPACE,      ST_CLUSTER_NOT_UPGRADED,
 };
 
 /*
@@ -524,6 +531,14 @@ struct op_answer call_answer(struct process *p, uint64_t attempt,
 
     if (p->corruption.diverged) {
         return a; /* the response is not delivered */
+    }
+    if (retention_is_for(&op)) {
+        a = code == GRPC_OK ? a : error_answer(&op, client_call, text);
+        if (!a.not_applied && !a.unknown) {
+            a.revision = retention_check_response(p, attempt, a.status,
+                                                  (struct slice){reply, size});
+        }
+        return a;
     }
     if (code != GRPC_OK) {
         outcomes_check(p, attempt, client_call->outcome);

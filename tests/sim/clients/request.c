@@ -11,8 +11,10 @@
 #include "server/node/lease.h"
 #include "server/statedb/cursor.h"
 #include "tests/sim/clients/call.h"
+#include "tests/sim/clients/retention.h"
 #include "tests/sim/node/cluster.h"
 #include "tests/sim/node/observe.h"
+#include "tests/sim/node/upgrades.h"
 
 enum request_state { PROPOSED, READING, FETCHING, ASKING, CALLING };
 
@@ -193,6 +195,9 @@ static void write_done(struct node_proposal *proposal, enum status st,
     if (!rq->process->dying) {
         struct op_answer a = answer_of(rq, st, result);
 
+        if (st == ST_CLUSTER_NOT_UPGRADED) {
+            upgrades_check_rejection(rq->process);
+        }
         answer(rq, &a);
     }
     request_free(rq);
@@ -397,6 +402,19 @@ static bool serve_at_once(struct request *rq)
     return true;
 }
 
+static void check_old_range(const struct request *rq, enum status st)
+{
+    struct process *p = rq->process;
+
+    if (op_of(rq)->kind == OP_OLD_RANGE && !p->corruption.diverged &&
+        (st == ST_OK || st == ST_COMPACTED || st == ST_FUTURE_REVISION)) {
+        observe_response(p);
+        retention_check_range_status(p, rq->attempt, op_of(rq)->key,
+                                     (const char *)rq->range.range_end.data,
+                                     st);
+    }
+}
+
 static void on_step(void *context, enum status st, bool is_done)
 {
     struct request *rq = context;
@@ -419,6 +437,7 @@ static void on_step(void *context, enum status st, bool is_done)
             observe_response(rq->process);
             a = check_range(rq->process, op_of(rq), rs, revision);
         }
+        check_old_range(rq, st);
         answer(rq, &a);
     }
     request_free(rq);
@@ -572,6 +591,7 @@ static void start(struct process *p, uint64_t attempt)
 
 void request_start(struct process *p, uint64_t attempt)
 {
+    p->cluster->attempts[attempt].applied = applier_index(p->applier);
     p->attempt = attempt;
     start(p, attempt);
     p->attempt = 0;

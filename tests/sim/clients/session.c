@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "tests/sim/clients/call.h"
+#include "tests/sim/clients/retention.h"
 #include "tests/sim/node/cluster.h"
 #include "tests/sim/system/dial.h"
 
@@ -39,6 +40,11 @@ static const struct {
     [OP_GUARD] = {"guard", true, false},
     [OP_INCREMENT] = {"increment", true, true},
     [OP_MONOTONIC] = {"monotonic range", false, true},
+    [OP_ADD_PREFIX] = {"retention add", true, true},
+    [OP_COMPACT_PREFIX] = {"retention compact", true, true},
+    [OP_REMOVE_PREFIX] = {"retention remove", true, true},
+    [OP_RETAINED_RANGE] = {"retained range", false, true},
+    [OP_CHANGES] = {"changes", false, true},
 };
 
 const char *op_name(enum op_kind kind)
@@ -606,7 +612,8 @@ void session_begin(struct cluster *c, unsigned client)
 {
     struct session *s = &c->sessions[client];
 
-    if (c->requests_over || s->op != 0 || volumes_use(c, client)) {
+    if (c->requests_over || s->op != 0 || volumes_use(c, client) ||
+        retention_use(c, client)) {
         return;
     }
     /*
@@ -1023,8 +1030,9 @@ static void check_revision(struct cluster *c, const struct op *op)
                                (op->kind == OP_DELETE && a->count > 0));
 
     if (op->kind == OP_LOCAL_RANGE || op->kind == OP_OLD_RANGE ||
-        op->is_keepalive || op->kind == OP_TIME_TO_LIVE ||
-        op->kind == OP_HEALTH || (call_is_for(op) && a->status != ST_OK)) {
+        op->kind == OP_RETAINED_RANGE || op->is_keepalive ||
+        op->kind == OP_TIME_TO_LIVE || op->kind == OP_HEALTH ||
+        (call_is_for(op) && a->status != ST_OK)) {
         return; /* the response has no revision, or an old one */
     }
     if (a->revision < op->floor + changed) {
@@ -1045,6 +1053,9 @@ static void count(struct cluster *c, const struct op *op)
     case OP_PUT:
     case OP_DELETE:
     case OP_INCREMENT:
+    case OP_ADD_PREFIX:
+    case OP_COMPACT_PREFIX:
+    case OP_REMOVE_PREFIX:
         c->stats.writes++;
         break;
     case OP_ACQUIRE:
@@ -1057,6 +1068,8 @@ static void count(struct cluster *c, const struct op *op)
     case OP_RANGE:
     case OP_LOCAL_RANGE:
     case OP_OLD_RANGE:
+    case OP_RETAINED_RANGE:
+    case OP_CHANGES:
     case OP_MONOTONIC:
     case OP_HEALTH:
         c->stats.reads++;

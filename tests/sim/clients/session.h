@@ -46,6 +46,12 @@ enum op_kind {
     OP_GUARD,     /* key: the prefix; value: the lock, or empty to remove it */
     OP_INCREMENT, /* an exactly-once write: counter.h */
     OP_MONOTONIC, /* a range with a minimum revision: counter.h */
+    /* See retention.h. */
+    OP_ADD_PREFIX,
+    OP_COMPACT_PREFIX,
+    OP_REMOVE_PREFIX,
+    OP_RETAINED_RANGE, /* from key up to key_end, at a revision */
+    OP_CHANGES,        /* the changes of a key before a revision */
 };
 
 /* The service of a lock or an election. All of them use the same queue. */
@@ -92,7 +98,7 @@ struct op {
     uint64_t begin_us, end_us;
     int64_t floor; /* highest revision in a response before it began */
     char key[MODEL_KEY_SIZE];
-    /* The range end of a delete; empty for a single key. */
+    /* The range end of a delete or a retained range; empty for a single key. */
     char key_end[MODEL_KEY_SIZE];
     char value[64];
     size_t key_padding;   /* extra bytes in the key of a put */
@@ -130,6 +136,7 @@ struct op {
 /* One attempt at an operation at one member. */
 struct attempt {
     uint64_t op;
+    raft_index applied;   /* by the member, when the request arrived */
     raft_index committed; /* 0: not (yet) */
     bool rejected;        /* the member reported that it will never commit */
     bool

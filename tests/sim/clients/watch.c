@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "tests/sim/clients/retention.h"
 #include "tests/sim/node/cluster.h"
 
 void watch_draw(struct cluster *c, struct watch *w)
@@ -33,6 +34,9 @@ void watch_draw(struct cluster *c, struct watch *w)
         w->next = now + 1 - (int64_t)cluster_between(c, 0, (uint64_t)back);
     } else if (start < 7) { /* H6: the member may even lag */
         w->next = now + (int64_t)cluster_between(c, 1, 20);
+    }
+    if (c->model.retention.n_prefixes > 0 && cluster_chance(c, 700000)) {
+        w->next = retention_draw_revision(c, w->key, w->end);
     }
 }
 
@@ -63,13 +67,30 @@ static const struct model_pair *next_change(const struct cluster *c,
     return w->at < c->model.n_past ? &c->model.past[w->at] : nullptr;
 }
 
+static int64_t compacted_now(const struct cluster *c, const struct watch *w)
+{
+    return model_compacted(&c->model.retention, w->key, w->end);
+}
+
+/* The watch has received events or progress. */
+static void check_not_compacted(struct cluster *c, const struct watch *w)
+{
+    if (w->next < w->compacted) {
+        oracle_fail(&c->oracle,
+                    "O9: a watch of %s runs from revision %" PRId64
+                    ", but was compacted at %" PRId64 " before it was created",
+                    w->key, w->next, w->compacted);
+    }
+}
+
 /* ---- events -------------------------------------------------------------- */
 
 /*
  * An event's previous pair may be missing if the revision before it is
  * compacted.
  */
-static bool has_previous(const struct cluster *c, const Mvccpb__Event *e)
+static bool has_previous(const struct cluster *c, const struct watch *w,
+                         const Mvccpb__Event *e)
 {
     char key[MODEL_KEY_SIZE] = "";
     int64_t before = e->kv->mod_revision - 1;
@@ -81,7 +102,7 @@ static bool has_previous(const struct cluster *c, const Mvccpb__Event *e)
     memcpy(key, e->kv->key.data, e->kv->key.len);
     p = model_at(&c->model, key, before);
     if (e->prev_kv == nullptr) {
-        return p == nullptr || before < c->model.compacted;
+        return p == nullptr || before < compacted_now(c, w);
     }
     return p != nullptr && model_is_pair(p, e->prev_kv);
 }
@@ -103,7 +124,7 @@ static void check_event(struct cluster *c, struct watch *w,
                     p != nullptr ? p->mod_revision : 0);
         return;
     }
-    if (w->prev_kv ? !has_previous(c, e) : e->prev_kv != nullptr) {
+    if (w->prev_kv ? !has_previous(c, w, e) : e->prev_kv != nullptr) {
         oracle_fail(&c->oracle,
                     "O9: an event of %s at revision %" PRId64
                     " has a wrong previous pair",
@@ -137,6 +158,8 @@ void watch_check_events(struct cluster *c, struct watch *w,
     const struct model_pair *p;
     int64_t last = rs->events[rs->n_events - 1]->kv->mod_revision;
 
+    check_not_compacted(c, w);
+    c->stats.retained_events += last < w->cluster_compacted ? rs->n_events : 0;
     for (size_t i = 0; i < rs->n_events && !c->oracle.failed; i++) {
         check_event(c, w, rs->events[i]);
     }
@@ -163,6 +186,7 @@ void watch_check_progress(struct cluster *c, struct watch *w, int64_t revision)
 {
     const struct model_pair *p = next_change(c, w);
 
+    check_not_compacted(c, w);
     if (w->is_joining || (p != nullptr && p->mod_revision <= revision) ||
         revision > c->model.revision) {
         oracle_fail(&c->oracle,
@@ -179,12 +203,12 @@ void watch_check_compacted(struct cluster *c, struct watch *w,
                            int64_t compacted)
 {
     if (w->is_joining || w->next >= compacted ||
-        compacted > c->model.compacted) {
+        compacted > compacted_now(c, w)) {
         oracle_fail(&c->oracle,
-                    "O9: a watch from revision %" PRId64
+                    "O9: a watch of %s from revision %" PRId64
                     " ends for a compaction at %" PRId64
                     ", the newest one was at %" PRId64,
-                    w->next, compacted, c->model.compacted);
+                    w->key, w->next, compacted, compacted_now(c, w));
     }
     c->stats.watches_compacted++;
     w->next = compacted; /* the client has to read what it missed */

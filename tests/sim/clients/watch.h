@@ -2,7 +2,8 @@
  * watch.h - one watch, compared with the model (O9): each event once, in the
  * order of revisions, all events of a revision in one response, nothing
  * missing; a progress response comes after all that it covers; a watch is
- * canceled for a compaction only if its next revision was compacted. Fragments
+ * canceled for a compaction only if its next revision was compacted for its
+ * keys, and always if that was so at its creation. Fragments
  * of a response are joined: nothing else of the watch comes between them, and
  * each is as small as it should be.
  *
@@ -33,6 +34,9 @@ struct watch {
     bool prev_kv, no_put, no_delete, fragment;
     bool is_joining; /* more fragments of a response follow */
     int64_t next;    /* revision; 0: the one after its creation */
+    /* The compacted revisions of its keys and of the cluster, at the member
+     * and the time of its creation. */
+    int64_t compacted, cluster_compacted;
     size_t at; /* changes before this one in model.past have been processed */
 };
 

@@ -307,7 +307,12 @@ static void create(struct watcher *w, struct watch *x)
     Etcdserverpb__WatchCreateRequest create =
         ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
     Etcdserverpb__WatchCreateRequest__FilterType filters[2];
+    const struct model_retention *retention = model_retention_at(
+        &w->cluster->model,
+        applier_index(w->cluster->processes[w->slot].applier));
 
+    x->compacted = model_compacted(retention, x->key, x->end);
+    x->cluster_compacted = retention->compacted;
     x->state = WATCH_ASKED;
     x->order = ++w->n_asked;
     x->chosen_id =

@@ -13,18 +13,6 @@ void model_delete(struct model *m, struct model_pair *p);
 
 struct model_pair *model_insert(struct model *m, const char *key);
 struct model_pair *model_find(const struct model *m, const char *key);
-/*
- * The pairs from key up to end as of a revision, in key order. An empty end
- * selects the key alone. A view must be released.
- */
-struct model_view {
-    const struct model_pair *pairs;
-    size_t n;
-    struct model_pair *memory;
-};
-void model_view(const struct model *m, const char *key, const char *end,
-                int64_t revision, struct model_view *v);
-void model_view_release(struct model_view *v);
 
 /* Is the key with this lease in a lock queue? `name` gets the lock's name. */
 bool model_would_be_lock_key(const char *key, int64_t lease,
@@ -34,6 +22,7 @@ enum status model_check_put(const struct model *m,
                             const Etcdserverpb__PutRequest *rq);
 
 bool model_is_in(const char *key, const char *from, const char *end);
+bool model_begins_with(const char *text, const char *start);
 struct slice model_text(const char *s);
 void model_take_text(char out[MODEL_KEY_SIZE], ProtobufCBinaryData b);
 
@@ -47,5 +36,9 @@ bool model_may_write(const Pawl__Command__V1__Command *c, const char *from,
  */
 enum status model_txn(struct model *m, const Etcdserverpb__TxnRequest *rq,
                       struct model_outcome *out, size_t *changes);
+
+enum status
+model_change_retention(struct model *m,
+                       const Pawl__Command__V1__RetentionChange *rq);
 
 #endif

@@ -15,20 +15,6 @@
 
 typedef Pawl__Command__V1__Command command;
 
-void model_init(struct model *m)
-{
-    *m = (struct model){.revision = 1, .compacted = -1};
-}
-
-void model_release(struct model *m)
-{
-    free(m->pairs);
-    free(m->past);
-    free(m->leases);
-    free(m->outcomes);
-    *m = (struct model){};
-}
-
 static void *grow(void *array, size_t *capacity, size_t n, size_t size)
 {
     if (n < *capacity) {
@@ -39,6 +25,36 @@ static void *grow(void *array, size_t *capacity, size_t n, size_t size)
            (2 * n + 64 - *capacity) * size);
     *capacity = 2 * n + 64;
     return array;
+}
+
+/* Returns the number of the present retention in m->retentions. */
+static size_t remember_retention(struct model *m)
+{
+    size_t n = m->n_retentions;
+
+    if (n == 0 || memcmp(&m->retentions[n - 1], &m->retention,
+                         sizeof m->retention) != 0) {
+        m->retentions = grow(m->retentions, &m->retentions_capacity, n,
+                             sizeof *m->retentions);
+        m->retentions[m->n_retentions++] = m->retention;
+    }
+    return m->n_retentions - 1;
+}
+
+void model_init(struct model *m)
+{
+    *m = (struct model){.revision = 1, .retention.compacted = -1};
+    (void)remember_retention(m);
+}
+
+void model_release(struct model *m)
+{
+    free(m->pairs);
+    free(m->past);
+    free(m->leases);
+    free(m->retentions);
+    free(m->outcomes);
+    *m = (struct model){};
 }
 
 /* ---- hashes -------------------------------------------------------------- */
@@ -499,7 +515,7 @@ static enum status check_fence(struct model *m, const command *c)
 
 /* ---- guards -------------------------------------------------------------- */
 
-static bool begins_with(const char *text, const char *start)
+bool model_begins_with(const char *text, const char *start)
 {
     return strncmp(text, start, strlen(start)) == 0;
 }
@@ -516,8 +532,9 @@ static enum status apply_guard(struct model *m,
 
         if (rq->lock.len == 0 && strcmp(old->prefix, g.prefix) == 0) {
             *old = m->guards[--m->n_guards];
-        } else if (rq->lock.len > 0 && (begins_with(old->prefix, g.prefix) ||
-                                        begins_with(g.prefix, old->prefix))) {
+        } else if (rq->lock.len > 0 &&
+                   (model_begins_with(old->prefix, g.prefix) ||
+                    model_begins_with(g.prefix, old->prefix))) {
             return memcmp(old, &g, sizeof g) == 0 ? ST_OK : ST_GUARD_OVERLAP;
         }
     }
@@ -597,12 +614,12 @@ static void apply_delete(struct model *m,
 static void apply_compact(struct model *m, const Pawl__Command__V1__Compact *rq,
                           struct model_outcome *out)
 {
-    if (rq->revision <= m->compacted) {
+    if (rq->revision <= m->retention.compacted) {
         out->status = ST_COMPACTED;
     } else if (rq->revision > m->revision) {
         out->status = ST_FUTURE_REVISION;
     } else {
-        m->compacted = rq->revision;
+        m->retention.compacted = rq->revision;
     }
 }
 
@@ -750,6 +767,10 @@ static void apply_change(struct model *m, const command *c,
         out->is_own = c->request == 0; /* automatic */
         apply_compact(m, c->compact, out);
         break;
+    case PAWL__COMMAND__V1__COMMAND__CHANGE_RETENTION:
+        out->is_own = c->request == 0; /* for the limit */
+        out->status = model_change_retention(m, c->retention);
+        break;
     default:
         break;
     }
@@ -767,7 +788,8 @@ static enum status replay(const struct model *m, const command *c,
                  c->txn->success[0]->request_case ==
                      ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE;
 
-    if (first->status == ST_OK && reads && first[-1].revision < m->compacted) {
+    if (first->status == ST_OK && reads &&
+        first[-1].revision < m->retention.compacted) {
         return first->has_failed_comparison ? ST_COMPARISON_FAILED
                                             : ST_RESULT_LOST;
     }
@@ -841,6 +863,7 @@ const struct model_outcome *model_apply(struct model *m,
     }
     out.revision = m->revision;
     out.content = m->content;
+    out.retention = remember_retention(m);
     m->outcomes[e->index] = out;
     return &m->outcomes[e->index];
 }

@@ -53,6 +53,7 @@ struct model_outcome {
     int64_t expired;  /* a lease that this command expired */
     uint64_t content; /* hash of all keys and leases after it */
     bool is_own;      /* proposed by a member, not a client */
+    size_t retention; /* the one after it, in model.retentions */
 };
 
 struct model_lease {
@@ -74,6 +75,21 @@ struct model_guard {
     char prefix[MODEL_KEY_SIZE], lock[MODEL_KEY_SIZE];
 };
 
+#define MODEL_PREFIXES_MAX 12
+
+struct model_prefix {
+    char prefix[MODEL_KEY_SIZE];
+    int64_t compacted;
+};
+
+/* How far the history is compacted. Each revision is -1 at first. */
+struct model_retention {
+    int64_t compacted; /* below it, only retained prefixes can be read */
+    struct model_prefix prefixes[MODEL_PREFIXES_MAX]; /* in no order */
+    size_t n_prefixes;
+    int64_t limit_bytes;
+};
+
 #define MODEL_MEMBERS_MAX 64
 
 struct model_member {
@@ -85,7 +101,9 @@ struct model {
     raft_index index;
     raft_term term;
     int64_t revision;
-    int64_t compacted;        /* revisions below it can not be read any more */
+    struct model_retention retention;
+    struct model_retention *retentions; /* all that it has been, in order */
+    size_t n_retentions, retentions_capacity;
     struct model_pair *pairs; /* live, in key order */
     size_t n_pairs, pairs_capacity;
     struct model_pair *past; /* all changes, in order */
@@ -127,6 +145,18 @@ bool model_is_pair(const struct model_pair *p, const Mvccpb__KeyValue *kv);
 bool model_oldest(const struct model *m, const char *name, int64_t revision,
                   struct model_pair *oldest);
 /*
+ * The pairs from key up to end as of a revision, in key order. An empty end
+ * selects the key alone. A view must be released.
+ */
+struct model_view {
+    const struct model_pair *pairs;
+    size_t n;
+    struct model_pair *memory;
+};
+void model_view(const struct model *m, const char *key, const char *end,
+                int64_t revision, struct model_view *v);
+void model_view_release(struct model_view *v);
+/*
  * Count the pairs with this prefix as of a revision, and hash them in key order
  * with model_mix().
  */
@@ -153,6 +183,20 @@ uint64_t model_pair_part(struct slice key, uint64_t value,
                          int64_t create_revision, int64_t mod_revision,
                          int64_t version, int64_t lease);
 uint64_t model_lease_part(int64_t id, int64_t ttl_s);
+
+/* The retention after this entry, or the newest one if the entry is not
+ * committed. The pointer is valid until the next entry is applied. */
+const struct model_retention *model_retention_at(const struct model *m,
+                                                 raft_index index);
+/* Returns NULL if exactly this prefix is not retained. */
+const struct model_prefix *model_find_prefix(const struct model_retention *r,
+                                             const char *prefix);
+/* The oldest revision at which a range or a watch, but not a transaction, can
+ * read the keys from key up to end. An empty end selects the key alone. */
+int64_t model_compacted(const struct model_retention *r, const char *key,
+                        const char *end);
+/* The number of changes that remain when all compacted ones are removed. */
+size_t model_count_stored(const struct model *m);
 
 enum model_mode model_mode_of(uint64_t value);
 

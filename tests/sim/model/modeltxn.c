@@ -196,9 +196,10 @@ static enum status check_range(const struct execution *x, int64_t revision)
 {
     int64_t newest = x->writes ? x->m->revision : x->revision;
 
-    return revision > newest                             ? ST_FUTURE_REVISION
-           : revision != 0 && revision < x->m->compacted ? ST_COMPACTED
-                                                         : ST_OK;
+    return revision > newest ? ST_FUTURE_REVISION
+           : revision != 0 && revision < x->m->retention.compacted
+               ? ST_COMPACTED
+               : ST_OK;
 }
 
 static enum status check_put(struct execution *x,

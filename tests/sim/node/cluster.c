@@ -18,6 +18,7 @@
 #include "tests/sim/node/convergence.h"
 #include "tests/sim/node/faults.h"
 #include "tests/sim/node/histories.h"
+#include "tests/sim/node/trimming.h"
 #include "tests/sim/node/upgrades.h"
 #include "tests/sim/system/threads.h"
 
@@ -299,6 +300,7 @@ void cluster_commit(struct cluster *c, const struct raft_entry *e)
               m->expired != 0 ? ", a lease ends" : "");
     }
     compare(c, e, m, &result);
+    trimming_record_entry(c, m);
     elections_record(c, m, op != nullptr && op->attacks_queue);
     engines_record_commit(c);
     if (m->granted != 0) {
@@ -332,6 +334,19 @@ struct process *cluster_draw_slot(struct cluster *c)
         p = &c->processes[cluster_between(c, 0, c->n_slots - 1)];
     } while (!p->in_use);
     return p;
+}
+
+bool cluster_is_copying(const struct cluster *c)
+{
+    for (unsigned i = 0; i < c->n_slots; i++) {
+        const struct process *p = &c->processes[i];
+
+        if (process_is_up(p) && p->daemon->snapshots->copy != nullptr &&
+            p->daemon->snapshots->copy->state == COPY_COPYING) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* ---- events -------------------------------------------------------------- */
@@ -832,6 +847,7 @@ static void check_liveness(struct cluster *c)
     run_until(c, cluster_now(c) + timeout_us, nullptr);
     run_until(c, cluster_now(c) + REST_US + bound_us, bounds_is_idle);
     bounds_check_idle(c);
+    trimming_check(c, bound_us + 8 * (o->client_timeout_us + 3000000));
 }
 
 /* ---- the run ------------------------------------------------------------- */

@@ -94,6 +94,18 @@ struct cluster_stats { /* uint64_t only: they are added up as an array */
     /* Runs that ended with voters of different priorities. */
     uint64_t settled_by_priority;
     uint64_t rollbacks, levels_used, too_old_exits, too_old_starts;
+    uint64_t old_learner_rejections; /* of the first use of a level */
+    /* Changes of retained prefixes; those that the leader made for the limit,
+     * and the operator after the faults. */
+    uint64_t prefixes_added, prefixes_compacted, prefixes_removed,
+        prefixes_limited, prefixes_freed;
+    uint64_t first_prefixes_in_copy; /* see cluster_is_copying() */
+    /* What was read from before the cluster's compacted revision. */
+    uint64_t retained_reads, retained_deleted_keys, retained_changes,
+        retained_events;
+    /* Ranges that failed because they leave a prefix, or begin before it. */
+    uint64_t reads_across_prefix, reads_before_prefix;
+    uint64_t compared_rows; /* of state.db */
     /* The number of runs in which each of these happened. */
     uint64_t runs_with_corruption, disjoint_runs, changed_too, snapshots_too;
     uint64_t checked_keys, checked_ops, undecided;
@@ -205,6 +217,9 @@ void cluster_expect(struct cluster *c, uint64_t bound_us,
                     bool (*done)(const struct cluster *c), const char *claim);
 /* No client waits for a response, and no member works on a request. */
 bool cluster_has_no_open_op(const struct cluster *c);
+
+/* A member is copying its state.db for a snapshot. */
+bool cluster_is_copying(const struct cluster *c);
 
 /* Create a new attempt at an operation. */
 uint64_t cluster_attempt(struct cluster *c, uint64_t op);

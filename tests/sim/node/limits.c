@@ -12,6 +12,7 @@
 #include "server/snapshot/internal.h"
 #include "tests/sim/node/cluster.h"
 #include "tests/sim/node/convergence.h"
+#include "tests/sim/node/trimming.h"
 
 /* No data fits into this quota. */
 #define TINY_BYTES 1
@@ -318,6 +319,7 @@ static void free_space(struct cluster *c, uint64_t bound_us)
     }
     op = (struct op){.kind = OP_COMPACT, .revision = c->model.revision};
     request(c, op, bound_us, when);
+    trimming_free_prefixes(c, bound_us);
 }
 
 static void put(struct cluster *c, uint64_t bound_us, const char *when)
@@ -352,6 +354,7 @@ void limits_check(struct cluster *c, uint64_t bound_us)
     /* A write of a client that has given up may still be in the network. */
     cluster_run_until(c, cluster_now(c) + c->options.net.spike_max_us, nullptr);
     cluster_expect(c, bound_us, is_settled, claim);
+    trimming_expect_limit(c, bound_us);
     if (is_a_voter_full(c)) {
         c->stats.quotas_freed++;
         free_space(c, bound_us);

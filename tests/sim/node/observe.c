@@ -12,6 +12,7 @@
 #include "tests/sim/node/boot.h"
 #include "tests/sim/node/bounds.h"
 #include "tests/sim/node/cluster.h"
+#include "tests/sim/node/upgrades.h"
 #include "tests/sim/system/threads.h"
 
 /* The context of a daemon's effects is the daemon. */
@@ -467,6 +468,9 @@ static void env_forward(void *context, raft_id to,
     TRACE(p->cluster, "n%" PRIu64 " forwards %" PRIx64 " to n%" PRIu64 " of %d",
           p->id, item->request, to, (int)item->what_case);
     p->cluster->stats.forwards++;
+    if (item->what_case == PAWL__PEER__V1__FORWARD__WHAT_PROPOSE) {
+        upgrades_check_forward(p, item->propose);
+    }
     p->effects.forward(context, to, item);
 }
 

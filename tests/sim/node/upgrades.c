@@ -41,10 +41,6 @@ static void check_first_use(struct cluster *c, raft_index index)
                         index, c->machines[i].id);
         }
     }
-    /* A member that crashes now may be rolled back before it has the entry. */
-    for (unsigned i = 0; i < c->n_slots; i++) {
-        cluster_schedule_targeted_fault(c, &c->processes[i]);
-    }
 }
 
 unsigned upgrades_level_at(const struct cluster *c, raft_index index)
@@ -65,6 +61,77 @@ void upgrades_record_entry(struct cluster *c, raft_index index, unsigned level)
     c->level_indexes[level] = index;
     if (level == next_release.level) {
         check_first_use(c, index);
+    }
+    /* A member that crashes now may be rolled back before it has the entry, or
+     * be changing the schema of its state.db. */
+    for (unsigned i = 0; i < c->n_slots; i++) {
+        cluster_schedule_targeted_fault(c, &c->processes[i]);
+    }
+}
+
+/* The members that keep p from the first use of a level. */
+struct obstacles {
+    unsigned voters;   /* old, or not connected */
+    unsigned learners; /* old and connected */
+};
+
+static void count_obstacle(const struct process *p, raft_id id, bool is_voter,
+                           unsigned level, struct obstacles *o)
+{
+    unsigned supported = p->effects.member_level(p->effects.context, id);
+
+    if (id != p->id && supported < level) {
+        o->voters += is_voter;
+        o->learners += !is_voter && supported != 0;
+    }
+}
+
+static struct obstacles find_obstacles(const struct process *p, unsigned level)
+{
+    const struct members *applied = applier_member_set(p->applier);
+    const struct raft_configuration *newest =
+        raft_configuration_now(node_raft(p->node));
+    struct obstacles o = {.voters = applied->n == 0};
+
+    if (level <= applier_level(p->applier)) {
+        return (struct obstacles){};
+    }
+    for (size_t i = 0; i < applied->n; i++) {
+        count_obstacle(p, applied->list[i].id, !applied->list[i].is_learner,
+                       level, &o);
+    }
+    for (size_t i = 0; i < newest->n_servers; i++) {
+        count_obstacle(p, newest->servers[i].id,
+                       newest->servers[i].role != RAFT_LEARNER, level, &o);
+    }
+    return o;
+}
+
+void upgrades_check_forward(struct process *p, ProtobufCBinaryData command)
+{
+    Pawl__Command__V1__Command *c =
+        pawl__command__v1__command__unpack(nullptr, command.len, command.data);
+    struct obstacles o = find_obstacles(p, c->level);
+
+    if (o.voters + o.learners > 0) {
+        oracle_fail(&p->cluster->oracle,
+                    "J9: n%" PRIu64 " proposes the first command of level %u, "
+                    "although a voter or a connected learner may be too old",
+                    p->id, c->level);
+    }
+    pawl__command__v1__command__free_unpacked(c, nullptr);
+}
+
+void upgrades_check_rejection(struct process *p)
+{
+    struct obstacles o = find_obstacles(p, next_release.level);
+
+    p->cluster->stats.old_learner_rejections += o.voters == 0;
+    if (o.voters + o.learners == 0) {
+        oracle_fail(&p->cluster->oracle,
+                    "J9: n%" PRIu64 " rejects the next level, although all "
+                    "voters and connected learners support it",
+                    p->id);
     }
 }
 

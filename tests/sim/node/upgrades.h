@@ -14,6 +14,12 @@ const struct release *upgrades_draw_release(struct process *p);
 void upgrades_record_entry(struct cluster *c, raft_index index, unsigned level);
 /* The feature level of the cluster after this committed entry. */
 unsigned upgrades_level_at(const struct cluster *c, raft_index index);
+/* p forwards this encoded command. The first one of a level needs the support
+ * of all voters, and of all learners that are connected. */
+void upgrades_check_forward(struct process *p, ProtobufCBinaryData command);
+/* p has rejected a command of the next release, so one must lack that support.
+ */
+void upgrades_check_rejection(struct process *p);
 /* After an event loop iteration: p has applied nothing that it does not
  * support. */
 void upgrades_check_member(struct process *p);

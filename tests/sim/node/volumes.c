@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include "tests/sim/node/cluster.h"
+#include "tests/sim/node/trimming.h"
 #include "tests/sim/system/threads.h"
 
 #define MIB ((uint64_t)1 << 20)
@@ -350,6 +351,7 @@ void volumes_check_remedy(struct cluster *c, uint64_t bound_us)
     retry_until_ok(c, delete_prefix('z'), bound_us, "a delete works");
     maybe_restart(c);
     retry_until_ok(c, compaction(c), bound_us, "a compaction works");
+    trimming_free_prefixes(c, bound_us);
     maybe_restart(c);
     retry_until_ok(c, put, bound_us + COPY_US,
                    "puts work again after deletes and a compaction");

@@ -8,6 +8,8 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include "pawl.pb-c.h"
+#include "proto/base/bytes.h"
 #include "proto/etcdfile/etcdfile.h"
 #include "server/state/members.h"
 #include "server/statedb/dump.h"
@@ -128,13 +130,58 @@ static bool all_are_voters(struct scenario *s)
 static bool check_writes(struct machine *m, void *context)
 {
     (void)context;
-    return users_check_writes(m->scenario, m);
+    return users_check_writes(m->scenario, m) &&
+           (!m->scenario->retains || users_check_history(m->scenario, m));
+}
+
+static bool add_prefix(struct machine *m, void *prefix)
+{
+    Pawl__V1__RetentionRequest rq = PAWL__V1__RETENTION_REQUEST__INIT;
+    struct query q = {};
+    bool ok;
+
+    rq.prefix = bytes_of(slice_of_text(prefix));
+    query_send(&q, m, "/pawl.v1.Retention/Add", &rq.base,
+               &pawl__v1__retention_response__descriptor);
+    ok = query_wait(&q);
+    query_release(&q);
+    return ok;
+}
+
+/* The call returns when m has removed all that no prefix retains. */
+static bool compact_physically(struct machine *m, void *context)
+{
+    Etcdserverpb__CompactionRequest rq = ETCDSERVERPB__COMPACTION_REQUEST__INIT;
+    struct query q = {};
+    bool ok;
+
+    (void)context;
+    rq.revision = kv_revision(applier_kv(m->process->applier));
+    rq.physical = true;
+    query_send(&q, m, "/etcdserverpb.KV/Compact", &rq.base,
+               &etcdserverpb__compaction_response__descriptor);
+    ok = query_wait(&q);
+    query_release(&q);
+    return ok;
+}
+
+/* The prefixes are added each time, because a recovery may have lost them. */
+static void retain_and_compact(struct scenario *s)
+{
+    retry_until_ok(s, s->members, add_prefix, "w/", "a prefix is retained");
+    retry_until_ok(s, s->members, add_prefix, "lock0/", "a prefix is retained");
+    users_record_retention(s);
+    retry_until_ok(s, s->members, compact_physically, nullptr,
+                   "a physical compaction ends");
 }
 
 void guide_expect_health(struct scenario *s)
 {
     net_heal(&s->cluster->net);
     expect(s, all_are_voters, "all members start and become voters");
+    if (s->retains) {
+        retain_and_compact(s);
+    }
     users_expect_progress(s);
     expect(s, users_have_progressed, "a put succeeds, and locks are granted");
     FOR_MACHINES (m, s, s->members) {

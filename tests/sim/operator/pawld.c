@@ -10,6 +10,9 @@
 #include "tests/sim/operator/users.h"
 #include "tests/sim/system/threads.h"
 
+/* No run has as many changes to remove, and each iteration removes some. */
+#define TRIMMING_ITERATIONS_MAX 20000
+
 /* ---- the command line ---------------------------------------------------- */
 
 struct command_line {
@@ -423,16 +426,32 @@ static void tick(struct machine *m)
     process_stop(p);
 }
 
+/* A loop that never rests would only make the run slow, not fail it. */
+static void check_trimming(struct machine *m, bool has_work)
+{
+    bool is_trimming =
+        has_work && !kv_is_trimmed(applier_kv(m->process->applier));
+
+    m->trimming_iterations = is_trimming ? m->trimming_iterations + 1 : 0;
+    if (m->trimming_iterations > TRIMMING_ITERATIONS_MAX) {
+        SCENARIO_FAIL(m->scenario, "R4: n%u never completes a compaction",
+                      m->number);
+    }
+}
+
 static void run_iteration(void *context)
 {
     struct machine *m = context;
     struct process *p = m->process;
     int64_t revision;
+    bool has_work;
 
     p->iteration_due = false;
-    if (daemon_iteration(p->daemon)) {
+    has_work = daemon_iteration(p->daemon);
+    if (has_work) {
         process_wake(p);
     }
+    check_trimming(m, has_work);
     revision = kv_revision(applier_kv(p->applier));
     m->revision = revision > m->revision ? revision : m->revision;
     fork_oracle_check_state(m);

@@ -185,6 +185,7 @@ struct scenario *scenario_new(uint64_t seed)
     s->has_ca = scenario_one_in(s, 3);
     s->waits = scenario_one_in(s, 4);
     s->shares_flags = seed % 4 == 3;
+    s->retains = seed % 5 == 0 || seed % 5 == 2;
     for (unsigned i = 0; i < MACHINES; i++) {
         s->machines[i] = (struct machine){.scenario = s,
                                           .process = &s->cluster->processes[i],
@@ -226,11 +227,11 @@ void scenario_show(const struct scenario *s, char *text, size_t size)
     (void)snprintf(
         text, size,
         "election=%" PRIu64 "ms delay=%" PRIu64 "us disk=%" PRIu64
-        "us keep=%zu fault-every=%" PRIu64 "ms ttl=%" PRId64 "s%s%s%s",
+        "us keep=%zu fault-every=%" PRIu64 "ms ttl=%" PRId64 "s%s%s%s%s",
         o->raft.election_ticks * o->tick_us / 1000, o->net.delay_max_us,
         o->disk_max_us, o->log_keep_entries, o->fault_every_us / 1000,
         o->ttl_max_s, s->has_ca ? " ca" : "", s->waits ? " wait" : "",
-        s->shares_flags ? " shared-flags" : "");
+        s->shares_flags ? " shared-flags" : "", s->retains ? " retention" : "");
 }
 
 void scenario_show_stats(const struct scenario_stats *stats)
@@ -276,5 +277,9 @@ void scenario_show_stats(const struct scenario_stats *stats)
                  stats->inits, stats->fresh_starts, stats->single_restores,
                  stats->wrong_restores, stats->lost_logs,
                  stats->history_conflicts);
+    (void)printf("operator: %" PRIu64
+                 " reads of retained history after a recovery, %" PRIu64
+                 " of lost revisions refused\n",
+                 stats->retained_reads, stats->lost_reads);
     validate_locks_show_stats("operator", &stats->locks_spec);
 }

@@ -42,6 +42,8 @@ struct scenario_stats { /* uint64_t only: they are added up as an array */
     /* The grants that a client relied on during a recovery. */
     uint64_t kept_grants, lost_grants, migrated_grants;
     uint64_t old_tokens_rejected;
+    /* Reads from before the last recovery: answered; refused in a gap. */
+    uint64_t retained_reads, lost_reads;
     struct locks_validator_stats locks_spec;
     struct identity_stats identity;
 };
@@ -63,6 +65,8 @@ struct machine {
     raft_term led_term; /* the last term in which this process was leader */
     int64_t revision;   /* the highest that was applied on this disk */
     struct disk *image; /* an old copy of its disk; NULL: none */
+    /* Consecutive event loop iterations in which a compaction was not done. */
+    unsigned trimming_iterations;
 };
 
 /* What 'pawlctl snapshot save' has written. */
@@ -79,7 +83,8 @@ struct scenario {
     /* All members get the list of the current members, and none gets the state
      * "existing", as from the Helm chart. */
     bool shares_flags;
-    bool waits; /* --initial-cluster-state is "wait" instead of "new" */
+    bool waits;   /* --initial-cluster-state is "wait" instead of "new" */
+    bool retains; /* the operator retains prefixes, and compacts the cluster */
 
     /* The real cluster is the one that the operator wants to run. */
     uint64_t cluster_id; /* 0: it is being created */

@@ -10,17 +10,24 @@
 #include "pawl.pb-c.h"
 #include "proto/base/array.h"
 #include "proto/base/bytes.h"
+#include "tests/sim/operator/pawld.h"
 
 #define WRITERS 2
 #define LOCKERS 4
 #define LOCKS 2
 #define TIMEOUT_US (3 * SECOND_US)
+#define HISTORY_READS 8 /* of each member, in each check */
 
 /* A put of the key "w/NUMBER", where NUMBER is its index in users.writes. */
 struct write {
     int64_t revision; /* 0: it was not acknowledged */
     bool is_promised; /* the real cluster must have it */
     uint32_t backups; /* bit: that backup must have it */
+    /* When it was sent: */
+    unsigned recoveries; /* users.recoveries */
+    bool is_retained;    /* users.is_retaining */
+    int64_t token;       /* users.retained_token */
+    bool may_be_forked;  /* a disk was rolled back before the response */
 };
 
 struct writer {
@@ -60,6 +67,10 @@ struct users {
     struct locker lockers[LOCKERS];
     unsigned recoveries; /* so far; planned migrations do not count */
     bool is_frozen;
+    /* Since the last recovery: the prefixes were added; the last grant of lock
+     * 0 after that, or 0. */
+    bool is_retaining;
+    int64_t retained_token;
     int64_t revision;      /* the highest of any write */
     int64_t tokens[LOCKS]; /* the highest of any grant */
     /* Since users_expect_progress(): */
@@ -110,6 +121,7 @@ static void on_put(struct query *q)
     }
     u->writes[w->number].revision = revision;
     u->writes[w->number].is_promised = true;
+    u->writes[w->number].may_be_forked = s->is_rolled_back;
     u->revision = revision > u->revision ? revision : u->revision;
     u->has_written = true;
     s->stats.writes++;
@@ -135,7 +147,10 @@ static void put(struct users *u, struct writer *w, struct machine *m)
     w->number = u->n_writes;
     w->floor = u->revision;
     w->must_fail = u->is_frozen;
-    ARRAY_PUSH(u->writes, u->n_writes, u->writes_capacity, (struct write){});
+    ARRAY_PUSH(u->writes, u->n_writes, u->writes_capacity,
+               (struct write){.recoveries = u->recoveries,
+                              .is_retained = u->is_retaining,
+                              .token = u->retained_token});
     (void)snprintf(key, sizeof key, "w/%zu", w->number);
     rq.key = bytes_of_text(key);
     rq.value = bytes_of(value_of(m->scenario, w->number, value));
@@ -216,6 +231,9 @@ static void on_acquire(struct query *q)
     }
     if (l->token > u->tokens[l->lock]) {
         u->tokens[l->lock] = l->token;
+    }
+    if (l->lock == 0 && u->is_retaining) {
+        u->retained_token = l->token;
     }
     u->granted_locks |= 1u << l->lock;
     s->stats.grants++;
@@ -469,6 +487,11 @@ void users_promise_revision(struct scenario *s, int64_t revision)
     }
 }
 
+void users_record_retention(struct scenario *s)
+{
+    s->users->is_retaining = true;
+}
+
 /*
  * A holder that reaches the new cluster learns immediately that its lock is
  * lost. Only holders that do not are a danger, so half of all holders are cut
@@ -479,6 +502,8 @@ void users_record_recovery(struct scenario *s)
     struct users *u = s->users;
 
     u->recoveries++;
+    u->is_retaining = false;
+    u->retained_token = 0;
     validate_locks_stop(s->locks_validator);
     for (struct locker *l = u->lockers; l < u->lockers + LOCKERS; l++) {
         l->is_cut_off |= scenario_one_in(s, 2);
@@ -644,6 +669,68 @@ bool users_check_writes(struct scenario *s, struct machine *m)
         compare_writes(m, q.response, n, newest);
     }
     query_release(&q);
+    return ok;
+}
+
+/* Each key of a writer is put once, and a token is the revision that created
+ * the key of its lock. */
+static bool ends_with_creation(const Etcdserverpb__RangeResponse *rs,
+                               int64_t revision)
+{
+    int64_t newest = 0;
+
+    for (size_t i = 0; i < rs->n_kvs; i++) {
+        newest = MAX(newest, rs->kvs[i]->create_revision);
+    }
+    return newest == revision;
+}
+
+/* Read the keys NAME/ at a revision that created one of them, no later than w.
+ * Returns false if there is no answer. */
+static bool check_old_read(struct machine *m, const char *name,
+                           int64_t revision, struct write w)
+{
+    Etcdserverpb__RangeRequest rq = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    struct scenario *s = m->scenario;
+    struct query q = {};
+    char key[16], end[16];
+    bool ok, is_refused;
+
+    (void)snprintf(key, sizeof key, "%s/", name);
+    (void)snprintf(end, sizeof end, "%s0", name);
+    rq.key = bytes_of_text(key);
+    rq.range_end = bytes_of_text(end);
+    rq.revision = revision;
+    query_send(&q, m, "/etcdserverpb.KV/Range", &rq.base,
+               &etcdserverpb__range_response__descriptor);
+    ok = query_wait(&q);
+    is_refused = q.status == ST_COMPACTED;
+    if (ok ? !ends_with_creation(q.response, revision)
+           : is_refused && w.is_promised && w.is_retained) {
+        SCENARIO_FAIL(s, "R6: n%u %s of %s at revision %" PRId64, m->number,
+                      ok ? "has other keys" : "has lost the history", key,
+                      revision);
+    }
+    s->stats.retained_reads += ok && w.recoveries != s->users->recoveries;
+    s->stats.lost_reads += is_refused && w.is_retained;
+    query_release(&q);
+    return ok || is_refused;
+}
+
+bool users_check_history(struct scenario *s, struct machine *m)
+{
+    const struct users *u = s->users;
+    bool ok = true;
+
+    for (int i = 0; i < HISTORY_READS && ok && !s->is_rolled_back; i++) {
+        struct write w = u->writes[scenario_between(s, 0, u->n_writes - 1)];
+
+        if (w.revision != 0 && !w.may_be_forked && pawld_serves(m)) {
+            ok = w.token != 0 && i % 2 == 0
+                     ? check_old_read(m, "lock0", w.token, w)
+                     : check_old_read(m, "w", w.revision, w);
+        }
+    }
     return ok;
 }
 

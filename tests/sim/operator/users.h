@@ -8,6 +8,8 @@
  *     revisions only rise. A recovery invalidates the tokens and the renewals
  *     of all earlier grants; a planned migration invalidates none.
  * R4  The cluster has each acknowledged write that the guides promise.
+ * R6  A read of a retained prefix at the revision of an acknowledged write
+ * shows that write. It may fail instead if the write is not promised.
  */
 #ifndef TESTS_SIM_USERS_H
 #define TESTS_SIM_USERS_H
@@ -28,6 +30,9 @@ void users_record_backup(struct scenario *s, unsigned backup);
  * that backup was requested; or only those up to a revision. */
 void users_promise_backup(struct scenario *s, unsigned backup);
 void users_promise_revision(struct scenario *s, int64_t revision);
+
+/* The real cluster retains the prefixes w/ and lock0/. */
+void users_record_retention(struct scenario *s);
 
 /* The old cluster is stopped, and a recovery begins. */
 void users_record_recovery(struct scenario *s);
@@ -58,6 +63,8 @@ bool users_have_progressed(struct scenario *s);
 
 /* Read all keys at m, and compare them. Returns false if the read failed. */
 bool users_check_writes(struct scenario *s, struct machine *m);
+/* R6: read some old revisions at m. Returns false if a read got no answer. */
+bool users_check_history(struct scenario *s, struct machine *m);
 /* R2: put a key at m. If that succeeds, a member of the set must get it. */
 void users_check_replication(struct machine *m, unsigned set);
 
