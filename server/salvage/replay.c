@@ -188,9 +188,21 @@ static void set_retention(struct replay *r, struct retention_row row)
         0);
 }
 
+static void note_shortened(struct replayed *out, struct shortened_prefix s)
+{
+    for (size_t i = 0; i < out->n_shortened; i++) {
+        if (slice_equal(out->shortened[i].prefix, s.prefix)) {
+            out->shortened[i] = s;
+            return;
+        }
+    }
+    ARRAY_APPEND(out->shortened, out->n_shortened, s);
+}
+
 /* Compact the retained prefix of a lost value up to the next change of its key.
  * Otherwise a read would return the value before the lost one. */
-static void compact_prefix(struct replay *r, const struct row *lost)
+static void compact_prefix(struct replay *r, const struct row *lost,
+                           struct replayed *out)
 {
     const struct kv *kv = applier_kv(r->applier);
     const struct retained *p = retention_find(kv_retention(kv), lost->name);
@@ -207,6 +219,9 @@ static void compact_prefix(struct replay *r, const struct row *lost)
     } while (previous > lost->numbers[0]);
     next = MIN(next, r->rows->revision);
     if (next > p->compacted) {
+        /* The bytes of lost->name outlive the applier, unlike p->prefix. */
+        note_shortened(out, (struct shortened_prefix){
+                                {lost->name.data, p->prefix.size}, next});
         set_retention(
             r, (struct retention_row){.prefix = p->prefix, .high = next});
     }
@@ -237,7 +252,7 @@ static void drop_lost_values(struct replay *r, struct replayed *out)
             ARRAY_APPEND(out->dropped, out->n_dropped, lost->name);
         }
         r->rows->compacted = r->rows->revision;
-        compact_prefix(r, lost);
+        compact_prefix(r, lost, out);
     }
     /* The cluster may have used the revision of the deletes for a lost write.
      * The restore extends this gap over it. */

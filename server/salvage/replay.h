@@ -20,6 +20,12 @@ struct replayed {
      * are lost.
      */
     size_t n_dropped;
+    /* The retained prefixes that lose history; the caller frees the array. */
+    struct shortened_prefix {
+        struct slice prefix;
+        int64_t revision; /* the first one that can still be read */
+    } *shortened;
+    size_t n_shortened;
 };
 
 /*

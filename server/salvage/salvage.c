@@ -224,16 +224,23 @@ static bool rebuild(struct salvage *s, bool may_lack_values,
 }
 
 /* A report has the whole key, with \xNN for each byte that needs quoting. */
-static void report_lost_key(struct slice key)
+static void print_quoted(struct slice key)
 {
-    fputs("lost: the key \"", stdout);
+    putchar('"');
     for (size_t i = 0; i < key.size; i++) {
         uint8_t c = key.data[i];
         bool is_plain = c >= ' ' && c <= '~' && c != '"' && c != '\\';
 
         printf(is_plain ? "%c" : "\\x%02x", c);
     }
-    puts("\"");
+    putchar('"');
+}
+
+static void report_lost_key(struct slice key)
+{
+    fputs("lost: the key ", stdout);
+    print_quoted(key);
+    putchar('\n');
 }
 
 static enum salvage_status finish_verified(const struct salvage *s,
@@ -246,11 +253,16 @@ static enum salvage_status finish_verified(const struct salvage *s,
     for (size_t i = 0; i < r->n_dropped; i++) {
         report_lost_key(r->dropped[i]);
     }
+    for (size_t i = 0; i < r->n_shortened; i++) {
+        fputs("lost: the history of the prefix ", stdout);
+        print_quoted(r->shortened[i].prefix);
+        printf(" before revision %" PRId64 "\n", r->shortened[i].revision);
+    }
     if (r->may_lack_writes) {
         puts("lost: any later writes, including deletes and changes to users "
              "and authentication");
     }
-    if (r->n_dropped == 0 && !r->may_lack_writes) {
+    if (r->n_dropped == 0 && r->n_shortened == 0 && !r->may_lack_writes) {
         puts("No current data was lost, unless pawld had already discarded it; "
              "check the members' logs for \"discarded an invalid "
              "transaction\".");
@@ -344,6 +356,7 @@ enum salvage_status salvage_run(const struct salvage_options *o)
             arena_printf(&s.arena, "%s/" SALVAGE_BACKUP, o->output),
             o->accepts_loss);
         free(result.dropped);
+        free(result.shortened);
     } else {
         st = finish_unverified(
             &s, arena_printf(&s.arena, "%s/" SALVAGE_KEYS, o->output));

@@ -1139,7 +1139,9 @@ TEST(F2_retained_prefix_begins_after_its_lost_value)
     make_cluster((struct shape){1, .retains = true});
     (void)sql("1/state.db", CORRUPT_LARGE(ROW("a/k", 2)));
     (void)sql("1/state.db", CORRUPT_LARGE(ROW("a/k", 1)));
-    assert_complete("1");
+    ck_assert_uint_eq(assert_loss("1", "lost: the history of the prefix \"a/\" "
+                                       "before revision 7"),
+                      0);
     ck_assert_int_eq(RETAINED_FROM("a/"), 7);
     ck_assert_int_eq(RETAINED_FROM("b/"), -1);
     ck_assert_int_eq(sql("new.db", "SELECT max(low) FROM retention"), 0);
