@@ -24,8 +24,11 @@
  */
 static void fit_to_disk(struct node_config *c, const struct space *space)
 {
-    uint64_t tail_bytes = space_total_bytes(space) / 16;
+    uint64_t total = space_total_bytes(space), tail_bytes = total / 16;
 
+    if (total > 0 && (c->storage_bytes == 0 || total < c->storage_bytes)) {
+        c->storage_bytes = total;
+    }
     if (tail_bytes > 0 && tail_bytes < c->log_keep_bytes) {
         c->log_keep_bytes = tail_bytes;
     }
@@ -59,7 +62,7 @@ void daemon_config_defaults(struct daemon_config *c, const struct start *s)
     c->node.slow_apply_ms = o->slow_apply_ms;
     c->node.log_keep_entries = o->log_keep_entries;
     c->node.memory_quota_bytes = o->memory_quota_bytes;
-    c->node.backend_quota_bytes = o->quota_bytes;
+    c->node.storage_bytes = o->quota_bytes;
     /* The log is kept in memory too, where it needs up to twice
      * log_keep_bytes. */
     if (o->memory_quota_bytes > 0 &&

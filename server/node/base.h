@@ -153,9 +153,9 @@ struct node_config {
     size_t unapplied_bytes_max;
     /* Changes of this size are written to state.db without delay. */
     size_t state_bytes_max;
-    size_t cache_bytes_max;       /* for large values: see kv/cache.h */
-    uint64_t memory_quota_bytes;  /* see node_memory(); 0 means no quota */
-    uint64_t backend_quota_bytes; /* for state.db; 0 means no quota */
+    size_t cache_bytes_max;      /* for large values: see kv/cache.h */
+    uint64_t memory_quota_bytes; /* see node_memory(); 0 means no quota */
+    uint64_t storage_bytes; /* the most that state.db can hold; 0: unknown */
     uint64_t slow_apply_ms; /* see node_check_apply_time(); 0 means no limit */
 };
 

@@ -435,6 +435,7 @@ static void send_report(struct node *n, uint64_t now_ms)
     report.applied_index = applier_index(n->applier);
     report.is_disk_full = node_reports_full(n, n->config.id);
     report.memory_quota = n->config.memory_quota_bytes;
+    report.storage_bytes = n->config.storage_bytes;
     report.compact_to = node_wanted_compaction(n);
     report.leader_priority = n->config.leader_priority;
     report.is_willing = node_is_willing(n);

@@ -1,7 +1,7 @@
 /*
  * retention.c - keeps the history of the retained prefixes within its limit.
  *
- * The limit depends on the quotas, which are flags. One mistyped flag must not
+ * The limit depends on the disks and the quotas. One mistyped flag must not
  * erase years of history, so the limit that is enforced is part of the
  * replicated state, and a lower one replaces it only after a day. Each member
  * counts that day itself, so that an election does not begin it again.
@@ -27,20 +27,24 @@
 
 typedef Pawl__Command__V1__RetentionChange retention_change;
 
-/* Returns 0 if the member has no quota for state.db, or has not reported it. */
-static uint64_t backend_quota_of(const struct node *n, raft_id id)
-{
-    const struct member_report *r = node_report_of(n, id);
-
-    if (r != nullptr && r->last->stats != nullptr) {
-        return r->last->stats->db_bytes_quota;
-    }
-    return id == n->config.id ? n->config.backend_quota_bytes : 0;
-}
-
 static uint64_t lower_to_quota(uint64_t limit, uint64_t quota)
 {
     return quota > 0 ? MIN(limit, quota / QUOTA_DIVISOR + 1) : limit;
+}
+
+/* A voter that has not reported yet keeps the enforced limit from rising. */
+static uint64_t limit_of_voter(const struct node *n, raft_id id)
+{
+    const struct member_report *r = node_report_of(n, id);
+    int64_t enforced = kv_retention(applier_kv(n->applier))->limit_bytes;
+
+    if (id == n->config.id) {
+        return lower_to_quota(LIMIT_BYTES_MAX, n->config.storage_bytes);
+    }
+    if (r != nullptr) {
+        return lower_to_quota(LIMIT_BYTES_MAX, r->last->storage_bytes);
+    }
+    return enforced > 0 ? (uint64_t)enforced : LIMIT_BYTES_MAX;
 }
 
 static uint64_t limit_of_quotas(const struct node *n)
@@ -51,8 +55,7 @@ static uint64_t limit_of_quotas(const struct node *n)
 
     for (size_t i = 0; i < c->n_servers; i++) {
         if (c->servers[i].role != RAFT_LEARNER) {
-            limit =
-                lower_to_quota(limit, backend_quota_of(n, c->servers[i].id));
+            limit = MIN(limit, limit_of_voter(n, c->servers[i].id));
         }
     }
     return limit;

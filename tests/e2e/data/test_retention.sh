@@ -132,6 +132,16 @@ check "the leader logs it" logged hot 'the prefix "hot/" loses its history'
 check "the quiet prefix loses nothing" value_is shop/pool 20 --rev "$first"
 
 quietly ctl snapshot save "$dir/backup.db"
+
+member_stop "$dir" hot
+mapfile -t command <"$dir/hot.command"
+mkdir "$dir/small"
+# shellcheck disable=SC2016
+server_start hot unshare --mount sh -c 'mount -t tmpfs -o size=64m small "$0" && exec "$@"' "$dir/small" \
+    "${command[@]}" --data-dir "$dir/small" --quota-backend-bytes 2000000000 --disk-reserve-bytes 0
+size_limit() { ctl retention list -w json | jq .size_limit; }
+check "a small disk lowers the limit" until_true prints_exactly $((16 * 1024 * 1024 + 1)) size_limit
+
 check "etcd restores the backup" quietly etcdctl snapshot restore "$dir/backup.db" --data-dir "$dir/etcd"
 check "pawl warns that etcd has dropped the prefix" exits_with 0 'the prefix "shop/" was retained' \
     pawld --restore-from "$dir/etcd/member/snap/db" --data-dir "$dir/back"

@@ -78,7 +78,7 @@ TEST(retained_history_is_reported_from_half_of_its_limit)
 {
     const char *value = arena_printf(&one_node.arena, "%*s", 10000, "");
 
-    one_node.node->config.backend_quota_bytes = 4 * 30000;
+    one_node.node->config.storage_bytes = 4 * 30000;
     one_node_apply(RETENTION_COMMAND(ADD, .prefix = text_bytes("a/")));
     one_node_put("a/k", value, 0);
     one_node_put("a/k", value, 0);

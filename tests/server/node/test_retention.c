@@ -166,7 +166,18 @@ TEST(corrected_quota_cancels_the_day_and_a_higher_one_applies_at_once)
     ck_assert_int_eq(enforced_limit(), 2 * LIMIT);
 }
 
-TEST(limit_follows_the_quotas_of_voters_only)
+TEST(voter_that_has_not_reported_keeps_the_limit_from_rising)
+{
+    three_nodes_isolate(w, 3, true);
+    three_nodes_restart(w, 1);
+    three_nodes_restart(w, 2);
+    three_nodes_pass_ms(w, 10000);
+    ck_assert_uint_ne(three_nodes_leader_of(w, 1), 0);
+    ck_assert_int_eq(enforced_limit(), LIMIT);
+    ck_assert_uint_eq(node_retention(w->members[0].node).limit_bytes, LIMIT);
+}
+
+TEST(limit_follows_the_quotas_and_disks_of_voters_only)
 {
     raft_id id = three_nodes_follower_of(three_nodes_leader_of(w, 1));
     struct node *n = w->members[id - 1].node;
@@ -174,8 +185,11 @@ TEST(limit_follows_the_quotas_of_voters_only)
     w->members[2].node->config.memory_quota_bytes = 0;
     three_nodes_pass_ms(w, 2000);
     ck_assert_uint_eq(node_retention(n).limit_bytes, 256 << 20);
-    n->config.backend_quota_bytes = 4 * LIMIT - 4;
+    n->config.storage_bytes = 4 * LIMIT - 4;
     ck_assert_uint_eq(node_retention(n).limit_bytes, LIMIT);
+    three_nodes_pass_ms(w, 4000);
+    ck_assert_uint_eq(node_retention(w->members[id % 3].node).limit_bytes,
+                      LIMIT);
     three_nodes_make_learner(w, id);
     ck_assert_uint_eq(node_retention(n).limit_bytes, 256 << 20);
 }
