@@ -233,8 +233,12 @@ TEST(request_with_an_expect_header_gets_100_continue)
     write_text("POST / HTTP/1.1\r\nExpect: 100-continue\r\n"
                "Content-Length: 3\r\n\r\n");
     raw_until(&raw, received("HTTP/1.1 100 Continue\r\n\r\n"));
-    write_text("abc");
+    raw.input.size = 0;
+    write_text("a");
+    raw_iteration(&raw);
+    write_text("bc");
     raw_until(&raw, received("POST /  abc"));
+    ck_assert(!received("Continue"));
 }
 
 TEST(large_response_is_complete, .setup = setup_large)
@@ -285,12 +289,12 @@ TEST(response_to_head_has_no_body_before_the_next_response, .runs = 2,
 TEST(request_inherits_nothing_from_the_one_before_it)
 {
     char *text = mem_printf("POST /a HTTP/1.1\r\nHost: h\r\nY: %03000d\r\n"
-                            "Content-Length: 1\r\n\r\nb",
+                            "X: x\r\nContent-Length: 1\r\n\r\nb",
                             0);
 
     for (int i = 0; i < 3; i++) {
         write_text(text);
-        check_response(OK "Content-Length: 10\r\n\r\nPOST /a  b");
+        check_response(OK "Content-Length: 11\r\n\r\nPOST /a x b");
         raw.input.size = 0;
     }
     free(text);
@@ -532,6 +536,30 @@ TEST(body_may_take_longer_than_the_timeout_while_it_arrives,
     ck_assert_uint_eq(raw.input.size, 0);
     test_clock_advance((int64_t)w.limits.client_timeout_ms);
     raw_until(&raw, received("HTTP/1.1 408 "));
+}
+
+/* The headers have the short time limit, also after an earlier request. */
+TEST(second_request_with_incomplete_headers_times_out, .setup = setup_large)
+{
+    write_text("GET /a HTTP/1.1\r\n\r\nGET /b HTTP/1.1\r\nX: y\r\n");
+    raw_until(&raw, raw.eof);
+    ck_assert(received("GET /a  HTTP/1.1 408 "));
+}
+
+TEST(slow_response_and_idle_connection_have_no_timeout, .setup = setup_skipping)
+{
+    write_text("GET /hold HTTP/1.1\r\n\r\n");
+    raw_until(&raw, held != nullptr);
+    test_clock_advance((int64_t)w.limits.client_timeout_ms);
+    raw_iteration(&raw);
+    respond(held, "late", 4);
+    held = nullptr;
+    raw_until(&raw, received("late"));
+    test_clock_advance((int64_t)w.limits.client_timeout_ms);
+    raw_iteration(&raw);
+    write_text("GET /next HTTP/1.1\r\n\r\n");
+    raw_until(&raw, raw.eof || received("GET /next  "));
+    ck_assert(received("GET /next  ") && !received(CLOSE));
 }
 
 int main(void)

@@ -189,6 +189,14 @@ TEST(idle_stream_sends_no_empty_chunk_and_outlasts_the_timeout)
     check_body("1\r\na\r\n1\r\nb\r\n3\r\n[0]\r\n0\r\n\r\n");
 }
 
+TEST(stream_of_unknown_length_does_not_wait_after_a_request_with_a_length)
+{
+    write_text(LIST);
+    check_body(LIST_BODY);
+    raw.input.size = 0;
+    open_chat("");
+}
+
 TEST(stream_begins_only_after_a_body_of_known_length)
 {
     write_text("POST /test.T/Chat HTTP/1.1\r\nContent-Length: 2\r\n\r\na");
@@ -214,15 +222,46 @@ TEST(message_with_a_shared_tail_is_translated_whole)
     buffer_append(&b, key, strlen(key));
     shared = shared_new(&b);
     open_chat("");
+    /* The first message has a copy of the tail, and must not get the second's.
+     */
     for (int i = 0; i < 2; i++) {
         memcpy(rpc_call_reserve_with_tail(w.held, sizeof(count),
-                                          shared_bytes(shared), shared),
+                                          shared_bytes(shared),
+                                          i == 0 ? nullptr : shared),
                count, sizeof(count));
     }
     check_body(body);
     shared_release(shared);
     free(body);
     free(key);
+}
+
+/* Announces a chunk of two bytes, writes it in two steps, and then one more. */
+static size_t translate_in_steps(struct rpc_call *c, uint8_t *text, size_t,
+                                 bool *more)
+{
+    static int step;
+
+    *more = ++step < 4;
+    if (step == 1) {
+        rpc_http_begin_chunk(c, 2);
+    } else if (step == 2) {
+        rpc_http_yield(c);
+        return 0;
+    }
+    text[0] = (uint8_t)('0' + step);
+    return 1;
+}
+
+TEST(chunk_may_be_written_in_several_iterations)
+{
+    static struct rpc_http in_steps;
+
+    in_steps = http;
+    in_steps.translate = translate_in_steps;
+    rpc_server_set_http(w.server, &in_steps, nullptr);
+    write_text(LIST);
+    check_body("2\r\n13\r\n1\r\n4\r\n0\r\n\r\n");
 }
 
 /* ---- the end of a call --------------------------------------------------- */

@@ -261,24 +261,49 @@ TEST(client_that_reads_slowly_keeps_its_stream)
     receive_the_rest();
 }
 
-TEST(deadline_frees_a_call_whose_client_still_sends)
+TEST(cancelled_stream_leaves_nothing_queued)
 {
-    const char *headers[] = {
-        ":method",      "POST", ":path",        "/test.T/Chat",
-        "grpc-timeout", "10S",  "content-type", "application/grpc",
-        nullptr};
-    struct buffer request = {};
-    struct raw_stream *s;
+    queue_message(2 * WINDOW_BYTES, SHARED_BYTES);
+    receive(0);
+    nghttp2_submit_rst_stream(raw.session, 0, id, NGHTTP2_CANCEL);
+    raw_until(&raw, w.n_closed == 1);
+    ck_assert_uint_eq(server_stats().queued_bytes, 0);
+    ck_assert_uint_lt(memory.used, SHARED_BYTES);
+}
 
-    raw_message(&request, "key", 3, 0);
-    s = raw_stream(
-        &raw, raw_request(&raw, headers, request.data, request.size, false));
-    raw_until(&raw, s->data.size > 0);
-    rpc_call_finish(w.held, GRPC_OK, nullptr);
-    raw_until(&raw, s->ended);
-    test_clock_advance(10000);
-    raw_until(&raw, server_stats().calls_now == 1);
-    buffer_release(&request);
+static int n_sent;
+
+static void hold_stream(struct rpc_call *c)
+{
+    w.held = c;
+}
+
+static void count_sent(struct rpc_call *c)
+{
+    ck_assert_uint_eq(rpc_call_queued(c), 0);
+    n_sent++;
+}
+
+/* A handler that has found no space waits for this callback. */
+TEST(handler_learns_once_that_its_queue_is_empty)
+{
+    static const struct rpc_method method = {
+        .path = "/test.T/Push",
+        .request = &etcdserverpb__range_request__descriptor,
+        .client_streams = true,
+        .on_open = hold_stream,
+        .on_sent = count_sent};
+
+    n_sent = 0;
+    w.held = nullptr;
+    rpc_server_add(w.server, &method, 1, &w);
+    id = raw_post(&raw, method.path, nullptr, 0, false);
+    raw_until(&raw, w.held != nullptr);
+    queue_message(2 * WINDOW_BYTES, 0);
+    receive(0);
+    ck_assert_int_eq(n_sent, 0);
+    receive(expected.size);
+    ck_assert_int_eq(n_sent, 1);
 }
 
 /* Only the first kind of stream may stay unread for any length of time. */
