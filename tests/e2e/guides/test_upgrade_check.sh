@@ -20,5 +20,8 @@ require "a member that ignores the users of certificates is healthy" \
     until_true quietly ctl endpoint health --cluster
 check "the check fails" fails_with 'user name is empty' check_n2
 
+member_stop "$dir" n2
+quietly check_n2 &
+checking=$!
 restart n2 --client-cert-auth
-check "it passes once the flag is corrected" until_true quietly check_n2
+check "it waits for the member, and passes once the flag is corrected" wait "$checking"
