@@ -149,6 +149,21 @@ TEST(old_value_is_readable_until_both_compactions_have_passed_it)
                      "a/ from 18 at 900 empty, cluster from 18");
 }
 
+TEST(compacted_changes_are_hidden_before_they_are_removed)
+{
+    struct kv_pin pin = {};
+
+    put_at(800, "a/k", "three");
+    call("/etcdserverpb.KV/DeleteRange", "root", "{\"key\":<a/k>}");
+    kv_pin(applier_kv(one_node.applier), &pin);
+    ROOT("Compact", "{\"prefix\":<a/>,\"revision\":18}");
+    compact(18);
+    ck_assert_str_eq(CHANGES("{\"key\":<a/k>}"), "from 18 at 800");
+    ck_assert_str_eq(CHANGES("{\"key\":<a/k>,\"before\":18}"),
+                     "from 18 at 800");
+    kv_unpin(&pin);
+}
+
 TEST(removed_history_does_not_return_with_its_prefix)
 {
     struct kv_pin pin = {};

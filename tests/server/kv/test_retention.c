@@ -127,6 +127,9 @@ TEST(prefix_must_be_valid_and_overlap_no_other)
     ck_assert_int_eq(add("shop/db0"), ST_OK);
     ck_assert_int_eq(add("shop/da"), ST_OK);
     ck_assert_uint_eq(retention()->n_prefixes, 4);
+    /* It begins where the range of shop/db/ ends. */
+    ck_assert(slice_equal(retention()->prefixes[3].prefix,
+                          slice_of_text("shop/db0")));
 }
 
 TEST(number_of_prefixes_is_limited)

@@ -111,6 +111,21 @@ TEST(largest_prefix_loses_its_older_half)
     ck_assert_uint_lt(size(), LIMIT);
 }
 
+/* A long read delays the removal, so the size does not fall at first. */
+TEST(prefix_is_not_halved_again_before_the_first_half_is_removed)
+{
+    struct kv *kv = kv_of(three_nodes_leader_of(w, 1));
+    struct kv_pin pin = {};
+
+    kv_pin(kv, &pin);
+    write_key("hot/k", 120, 1000);
+    compact_cluster();
+    three_nodes_pass_ms(w, 10000);
+    kv_unpin(&pin);
+    three_nodes_pass_ms(w, 5000);
+    ck_assert(retained_from("hot/") > 50 && retained_from("hot/") < 80);
+}
+
 TEST(burst_within_one_second_is_dropped_too)
 {
     write_key("hot/k", 150, 0);
@@ -121,6 +136,8 @@ TEST(burst_within_one_second_is_dropped_too)
 
 TEST(history_that_the_cluster_keeps_costs_another_prefix_nothing)
 {
+    raft_index last;
+
     write_key("quiet/k", 20, 0);
     write_key("hot/k", 1, 2000);
     compact_cluster();
@@ -129,6 +146,9 @@ TEST(history_that_the_cluster_keeps_costs_another_prefix_nothing)
     ck_assert_uint_gt(size(), LIMIT);
     ck_assert_int_eq(retained_from("hot/"), kv_compacted(kv_of(1)));
     ck_assert_int_eq(retained_from("quiet/"), -1);
+    last = applier_index(w->members[0].applier);
+    three_nodes_pass_ms(w, 5000);
+    ck_assert_uint_eq(applier_index(w->members[0].applier), last);
 }
 
 /* An election does not begin the day again. */
@@ -136,6 +156,7 @@ TEST(lower_limit_erases_nothing_for_a_day)
 {
     write_key("hot/k", 80, 100);
     compact_cluster();
+    sleep_hours(48);
     set_quota(LIMIT / 2);
     three_nodes_pass_ms(w, 3000);
     ck_assert_uint_eq(node_retention(w->members[0].node).limit_bytes,

@@ -266,6 +266,10 @@ static void write_history(size_t n_members, bool has_free_pages, bool retains)
         put("a/k", 1000, 0); /* the revisions 3, 5, 7 and 9 */
         put("b/k", 1000, 0);
     }
+    if (retains) {
+        (void)run(RETENTION_COMMAND(COMPACT, .prefix = text_bytes("b/"),
+                                    .revision = 6));
+    }
     put("large", 30000, 0);
     write_randomly(150);
     (void)run(COMPACT_COMMAND(.revision = state_machine_revision(&model) - 10));
@@ -1131,7 +1135,7 @@ TEST(F2_retained_history_comes_from_another_member, .runs = 4)
     }
     assert_complete("13");
     ck_assert_int_eq(RETAINED_FROM("a/"), -1);
-    ck_assert_int_eq(RETAINED_ROWS, 8);
+    ck_assert_int_eq(RETAINED_ROWS, 7);
 }
 
 TEST(F2_retained_prefix_begins_after_its_lost_value)
@@ -1143,7 +1147,7 @@ TEST(F2_retained_prefix_begins_after_its_lost_value)
                                        "before revision 7"),
                       0);
     ck_assert_int_eq(RETAINED_FROM("a/"), 7);
-    ck_assert_int_eq(RETAINED_FROM("b/"), -1);
+    ck_assert_int_eq(RETAINED_FROM("b/"), 6);
     ck_assert_int_eq(sql("new.db", "SELECT max(low) FROM retention"), 0);
 }
 
@@ -1156,7 +1160,7 @@ TEST(F2_revision_that_drops_a_lost_key_is_not_part_of_the_history)
     (void)sql("1/state.db", CORRUPT_LARGE(ROW("a/k", 4)));
     ck_assert_uint_eq(assert_loss("1", "the key \"a/k\""), 1);
     ck_assert_int_eq(RETAINED_FROM("a/"), revision + 1);
-    ck_assert_int_eq(RETAINED_FROM("b/"), -1);
+    ck_assert_int_eq(RETAINED_FROM("b/"), 6);
     ck_assert_int_eq(sql("new.db", "SELECT max(low) FROM retention"), revision);
 }
 
