@@ -102,12 +102,25 @@ def test_busy_program_reads_a_large_response_that_a_close_follows(run, files, sc
 
 
 @pytest.mark.parametrize("body", [BODY, b""], ids=["response", "failure"])
-@pytest.mark.parametrize("scheme", ["http", "https"])
-def test_closed_connection_frees_its_buffers_without_a_collection(run, files, scheme, body):
+@pytest.mark.parametrize(
+    ("scheme", "start"),
+    [
+        ("http", "http://127.0.0.1"),
+        ("https", "https://127.0.0.1"),
+        ("http", "https://127.0.0.1"),
+        ("https", "https://other.example"),
+    ],
+    ids=["http", "https", "no handshake", "rejected certificate"],
+)
+def test_closed_connection_frees_its_buffers_without_a_collection(
+    run, files, monkeypatch, scheme, start, body
+):
+    monkeypatch.setattr(socket, "getaddrinfo", lambda *_: [(0, 0, 0, "", ("127.0.0.1", 0))])
+
     async def main():
         for _ in range(20):
             with suppress(Failure):
-                await post(files, url)
+                await post(files, f"{start}:{url.rpartition(':')[2]}")
         return tracemalloc.get_traced_memory()[0]
 
     gc.disable()

@@ -45,8 +45,6 @@ class Link(asyncio.BufferedProtocol):
         self.headers: dict[bytes, bytes] = {}  # The names are in lower case.
         self._on_data = on_data
         self._loop = asyncio.get_running_loop()
-        self._parser = httptools.HttpResponseParser(self)
-        self._buffer = memoryview(bytearray(_BUFFER))
         self._pieces: list[bytes] = []  # The body that has not been read yet.
         self._unread = self._overhead = self._body_size = 0
         self._is_complete = True  # No response is outstanding.
@@ -137,6 +135,9 @@ class Link(asyncio.BufferedProtocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
+        # These come only now, because no `connection_lost()` follows a failed TLS handshake.
+        self._parser = httptools.HttpResponseParser(self)
+        self._buffer = memoryview(bytearray(_BUFFER))
         self._idle_since = now()
         self._close_if_idle()
 
