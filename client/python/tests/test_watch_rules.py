@@ -2,6 +2,7 @@
 
 import asyncio
 from asyncio import ensure_future, sleep
+from contextvars import ContextVar
 from typing import Any
 
 import pytest
@@ -425,3 +426,20 @@ async def test_observer_yields_each_leader_once(aio: Client, member: Member) -> 
     await settle()
     task.cancel()
     assert leaders == ["A", "A2", "B", None, "C"]
+
+
+@simulated
+async def test_listener_does_not_get_the_context_variables_of_another_task(
+    aio: Client, member: Member
+) -> None:
+    async def handle_request() -> None:
+        request.set("first")
+        with pytest.raises(pawl.Unavailable):
+            await aio.get("k")
+
+    request, seen = ContextVar("request", default=""), list[str]()
+    aio.on_connection(lambda _: seen.append(request.get()))
+    member.always["range"] = DOWN
+    await ensure_future(handle_request())
+    await settle()
+    assert seen == [""]

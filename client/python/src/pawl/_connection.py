@@ -12,6 +12,7 @@ import math
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import asynccontextmanager
+from contextvars import Context
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -324,7 +325,7 @@ class Connection:
 
     def spawn[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Run `work` in the background, at most until the engine shuts down."""
-        task = asyncio.create_task(work)
+        task = asyncio.create_task(work, context=Context())  # It outlives the caller's request.
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         if self._is_shut_down:
