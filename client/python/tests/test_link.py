@@ -207,6 +207,13 @@ def test_parser_passes_on_the_exception_of_a_signal_handler(monkeypatch, callbac
     asyncio.run(main())
 
 
+def test_invalid_response_does_not_raise_the_exception_that_the_program_is_handling():
+    try:
+        raise LookupError
+    except LookupError:
+        assert "not valid HTTP" in str(run([b"SSH-2.0\r\n"])[0])
+
+
 def test_slow_consumer_stops_the_reading_of_a_stream():
     async def main():
         wire = Wire()

@@ -461,6 +461,21 @@ async def test_leader_campaigns_again_only_after_a_loss(aio: Client, member: Mem
 
 
 @simulated
+async def test_stopped_leader_of_an_open_client_is_renewed_again_after_an_outage(
+    aio: Client, member: Member
+) -> None:
+    lock = await take(aio, ttl=3)
+    lock._end_hold()  # This is the effect of `stop` in the blocking `lead()`.
+    member.always["renew"] = DOWN
+    await confirm_for(member, 4)
+    del member.always["renew"]
+    before = len(member.sent("renew"))
+    await confirm_for(member, 4)
+    assert len(member.sent("renew")) > before + 1
+    await lock.release()
+
+
+@simulated
 async def test_close_does_not_wait_for_the_block_that_calls_it(aio: Client, member: Member) -> None:
     with pytest.raises(pawl.LockLost, match="closed"):
         async with aio.lock("job", ttl=LONG):

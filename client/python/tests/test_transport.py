@@ -94,6 +94,24 @@ def test_connection_that_is_closed_at_once_fails_the_attempt(run, files, scheme)
     assert caught.value.may_retry
 
 
+def test_tls_connection_that_ends_before_it_is_verified_fails_the_attempt(run, files):
+    async def main():
+        loop = asyncio.get_running_loop()
+        connect = loop.create_connection
+
+        async def connect_and_lose(*arguments, **options):
+            transport, link = await connect(*arguments, **options)
+            await link.aclose()
+            return transport, link
+
+        loop.create_connection = connect_and_lose
+        await post(files, url)
+
+    with serve(files, "https", BODY) as url, pytest.raises(Failure, match="closed") as caught:
+        run(main())
+    assert caught.value.outcome == "not-applied"
+
+
 @pytest.mark.parametrize("scheme", ["http", "https"])
 def test_busy_program_reads_a_large_response_that_a_close_follows(run, files, scheme):
     with serve(files, scheme, BODY + b" " * SIZE) as url:

@@ -159,6 +159,18 @@ async def test_permanent_error_of_the_stream_ends_feeds_and_views(
     assert "the view of 'k' has stopped" in caplog.text
 
 
+@simulated
+async def test_view_that_notices_a_close_by_another_thread_has_no_error(
+    aio: Client, member: Member, caplog: pytest.LogCaptureFixture
+) -> None:
+    view = await open_view(aio)
+    create(member)
+    change(member, 11)
+    aio._connection.end = pawl.NotApplied("the client is closed")  # as the blocking `close()` does
+    assert await view.wait(99) is None
+    assert view.error is None and not caplog.records
+
+
 @pytest.mark.parametrize("error", [rejection("NEW_ERROR"), rejection("AUTH_FAILED")], ids=str)
 @simulated
 async def test_feed_outlasts_any_other_error_of_the_stream(
