@@ -221,7 +221,9 @@ final class Transport {
 
   private synchronized void recordServed() {
     failingSince = null;
-    reachable.set(!hasFailed);
+    if (!isClosed) {
+      reachable.set(!hasFailed);
+    }
   }
 
   /** Records a failed attempt. The listeners are notified if the outage lasts for the timeout. */

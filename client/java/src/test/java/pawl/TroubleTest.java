@@ -83,6 +83,17 @@ class TroubleTest {
   }
 
   @Test
+  void responseAfterACloseIsNoRecovery() throws Exception {
+    Client client = member.connect(HOUR);
+    var states = new LinkedBlockingQueue<Boolean>();
+    client.leases.add(7, HOUR, Deadline.now()); // The close revokes it.
+    client.transport.reachable.set(false);
+    client.close();
+    client.transport.reachable.listen(states::add);
+    assertFalse(states.take());
+  }
+
+  @Test
   void rejectedPasswordBacksOffInAllLoopsUntilItIsAcceptedAgain() throws Exception {
     Client client = member.connect(HOUR);
     client.get("k");
