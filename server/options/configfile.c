@@ -235,10 +235,10 @@ static bool read_value(struct reader *r, const char *section, const char *key,
     char *value = node->type == YAML_SCALAR_NODE     ? value_of(node)
                   : node->type == YAML_SEQUENCE_NODE ? join(r, node)
                                                      : nullptr;
-    bool ok =
-        is_definition(r, name, pair, is_extension(key)) ||
-        ((is_extension(key) || r->set(r->context, section, name, value)) &&
-         check_unread(r, node, is_extension(key)));
+    bool is_group = is_extension(key) && node->type != YAML_SCALAR_NODE;
+    bool ok = is_definition(r, name, pair, is_extension(key)) ||
+              ((is_group || r->set(r->context, section, name, value)) &&
+               check_unread(r, node, is_group));
 
     free(name);
     free(value);

@@ -7,7 +7,7 @@
 
 /* The end of the error for an unknown key. */
 #define CONFIGFILE_ANCHOR_ADVICE                                               \
-    ". If a key only defines an anchor that a setting uses, begin it with x-"
+    ". If it only defines an anchor, begin it with x-, and use the anchor"
 
 /*
  * section is the parent key, or NULL. value may be empty; it is NULL for a
@@ -20,9 +20,10 @@ typedef bool (*configfile_set)(void *context, const char *section,
 /*
  * Call set for each setting of the file, under the name of its flag: cert-file
  * in the section peer-transport-security is peer-cert-file. A list becomes one
- * value with commas. Keys that begin with "x-" are skipped. Returns false if
- * set returned false, or if the file cannot be read; then one line with the
- * position was written to standard error.
+ * value with commas. A key that begins with "x-" is skipped, unless it has a
+ * single value that no setting uses. Returns false if set returned false, or if
+ * the file cannot be read; then one line with the position was written to
+ * standard error.
  */
 bool configfile_read(const char *path, configfile_set set, void *context);
 

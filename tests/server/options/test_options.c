@@ -730,6 +730,8 @@ static const char *const bad_files[] = {
     "a: {b: &a {}, c: {cert-file: d}}\npeer-transport-security: *a\n",
     "tls: &a {verify: true}\npeer-transport-security: *a\n",
     "x-tls: &a {cert-file: c}\n",
+    "x-ca-file: &a c\n",
+    "client-transport-security: {x-trusted-ca-file: c}\n",
     "x-tls: {cert-file: &a c, crl-file: d}\nname: *a\n",
     "name: &a {}\npeer-transport-security: *a\n",
     "restore-from:\n",
