@@ -18,8 +18,6 @@
 #include "server/options/report.h"
 #include "server/options/unknown.h"
 
-#define MERGE_KEY "<<"
-
 /* Sections, and the prefix of the flags in them. */
 static const char *const sections[][2] = {
     {"client-transport-security", ""},
@@ -140,24 +138,31 @@ static bool *is_used(const struct reader *r, const yaml_node_t *node)
 }
 
 /*
- * Set is_used for the nodes that take effect. Those of a merge key count too,
- * so that the first error names that key. section is as for read_mapping().
+ * Set is_used for the nodes that take effect. A merge key is rejected here,
+ * before the mappings that it merges can cause other errors. section is as for
+ * read_mapping().
  */
-static void mark_used(struct reader *r, const char *section,
+static bool mark_used(struct reader *r, const char *section,
                       const yaml_node_t *mapping)
 {
+    bool ok = true;
+
     for (const yaml_node_pair_t *pair = mapping->data.mapping.pairs.start;
-         pair < mapping->data.mapping.pairs.top; pair++) {
+         ok && pair < mapping->data.mapping.pairs.top; pair++) {
         yaml_node_t *key = yaml_document_get_node(&r->document, pair->key);
         yaml_node_t *node = yaml_document_get_node(&r->document, pair->value);
         const char *text = key->type == YAML_SCALAR_NODE ? text_of(key) : "";
         char *name =
             name_of(section != nullptr ? prefix_of(section) : "", text);
 
-        if (is_section(section, text, node)) {
+        if (strcmp(text, "<<") == 0) {
+            ok = bad(r, key,
+                     "the merge key '<<' is not supported; repeat the settings "
+                     "instead");
+        } else if (is_section(section, text, node)) {
             *is_used(r, node) = true;
-            mark_used(r, text, node);
-        } else if (flags_is_known(name) || strcmp(text, MERGE_KEY) == 0) {
+            ok = mark_used(r, text, node);
+        } else if (flags_is_known(name)) {
             *is_used(r, node) = true;
             for (const yaml_node_item_t *item = node->data.sequence.items.start;
                  node->type == YAML_SEQUENCE_NODE &&
@@ -168,6 +173,7 @@ static void mark_used(struct reader *r, const char *section,
         }
         free(name);
     }
+    return ok;
 }
 
 /* By a convention of Docker Compose, "x-" marks a key that is not a setting. */
@@ -261,11 +267,6 @@ static bool read_mapping(struct reader *r, const char *section,
         if (key->type != YAML_SCALAR_NODE) {
             return bad(r, key, "expected a flag name");
         }
-        if (strcmp(text_of(key), MERGE_KEY) == 0) {
-            return bad(r, key,
-                       "the merge key '" MERGE_KEY "' is not supported; repeat "
-                       "the settings instead");
-        }
         for (const yaml_node_pair_t *p = mapping->data.mapping.pairs.start;
              p < pair; p++) {
             if (strcasecmp(
@@ -315,8 +316,7 @@ static bool read_document(struct reader *r, const yaml_node_t *root)
     r->is_used =
         mem_alloc((size_t)(r->document.nodes.top - r->document.nodes.start),
                   sizeof(bool));
-    mark_used(r, nullptr, root);
-    ok = read_mapping(r, nullptr, root);
+    ok = mark_used(r, nullptr, root) && read_mapping(r, nullptr, root);
     free(r->is_used);
     return ok;
 }

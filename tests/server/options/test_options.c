@@ -762,6 +762,10 @@ static const struct {
      "line 3: the merge key '<<'", OPTIONS_BAD},
     {"a: &a {cert-file: c}\nb: &b {key-file: k}\n<<: [*a, *b]\n",
      "line 3: the merge key '<<'", OPTIONS_BAD},
+    {"a: &a {cert-file: c}\nb: &b {<<: *a}\n<<: *b\n",
+     "line 3: the merge key '<<'", OPTIONS_BAD},
+    {"x-cert: &c c\nx-a: &a {cert-file: *c}\n<<: *a\n",
+     "line 3: the merge key '<<'", OPTIONS_BAD},
 };
 
 TEST(a_configuration_file_works_or_the_message_names_the_cause,
