@@ -42,12 +42,18 @@ static bool has_mark(struct slice line, const char *mark)
 
 /* Advance c past the END line, or to the next BEGIN line if that comes first.
  */
-static void skip_block(struct pem_cursor *c, struct slice line)
+static void skip_block(struct pem_cursor *c)
 {
     struct pem_cursor ahead = *c;
+    bool has_ended = false;
 
-    while (!contains(line, "-END") && ahead.rest.size > 0 &&
-           !has_mark(line = take_line(&ahead), "-BEGIN")) {
+    while (!has_ended && ahead.rest.size > 0) {
+        struct slice line = take_line(&ahead);
+
+        if (has_mark(line, "-BEGIN")) {
+            return;
+        }
+        has_ended = contains(line, "-END");
         *c = ahead;
     }
 }
@@ -63,7 +69,7 @@ bool pem_next(struct pem_cursor *c, const char *label)
         c->line = c->lines_read;
         /* To comment out a block, it is enough to do so with its BEGIN line. */
         if (contains(line, "-BEGIN")) {
-            skip_block(c, line);
+            skip_block(c);
         }
         if (has_mark(line, "-BEGIN") || has_mark(line, "-END")) {
             c->block =

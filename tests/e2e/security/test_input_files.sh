@@ -66,6 +66,7 @@ done <<'END'
 --key-file=|ready to serve|openssl ecparam -name prime256v1; openssl ec -in server.key 2>>created.log
 --key-file=|no PEM private key|cat server.crt
 --key-file=|passphrase|cat encrypted.key
+--key-file=|malformed|head -c -1 server.crt; cat server.key
 --key-file=|second private key|cat server.key ca.key
 --auth-token=jwt,sign-method=ES256,priv-key=|unencrypted|cat encrypted.key
 --auth-token=jwt,sign-method=ES256,priv-key=|not one|cat server.key ca.key
