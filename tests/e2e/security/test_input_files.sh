@@ -79,5 +79,5 @@ done <<'END'
 END
 indented ca.crl >list && cat list >>ca.crl
 check "cert revoke does not drop an indented list" fails quietly pawlctl cert revoke root.crt
-head -n "$(wc -l <list)" ca.crl >list && { cat list && sed 1d list; } >ca.crl
+head -n "$(wc -l <list)" ca.crl >first && { cat first && sed 1d first; } >ca.crl
 check "nor one that lacks its BEGIN line" fails quietly pawlctl cert revoke root.crt
