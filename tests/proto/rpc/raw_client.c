@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "proto/base/net.h"
+#include "proto/base/text.h"
 #include "proto/h2/grpc.h"
 #include "tests/wire.h"
 
@@ -34,6 +35,8 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame,
 
     (void)session;
     (void)flags;
+    text_printf(&s->fields, "%.*s: %.*s\n", (int)name_size, (const char *)name,
+                (int)value_size, (const char *)value);
     snprintf(text, sizeof(text), "%.*s", (int)value_size, (const char *)value);
     if (is(name, name_size, ":status")) {
         s->http_status = (int)strtol(text, nullptr, 10);
@@ -174,6 +177,7 @@ void raw_close(struct raw *raw)
 {
     for (size_t i = 0; i < RAW_STREAMS; i++) {
         buffer_release(&raw->streams[i].body);
+        buffer_release(&raw->streams[i].fields);
         buffer_release(&raw->streams[i].data);
     }
     buffer_release(&raw->input);

@@ -22,8 +22,9 @@ struct raw_stream {
     int n_blocks;    /* header blocks received */
     int n_data;      /* DATA frames received */
     char content_type[64], message[512];
-    struct buffer data; /* received */
-    bool ended;         /* END_STREAM came */
+    struct buffer fields; /* all received headers, as "name: value\n" */
+    struct buffer data;   /* received */
+    bool ended;           /* END_STREAM came */
     bool closed;
     bool reset; /* RST_STREAM came */
     uint32_t reset_code;

@@ -241,6 +241,45 @@ TEST(request_with_an_expect_header_gets_100_continue)
     ck_assert(!received("Continue"));
 }
 
+TEST(status_304_has_no_content_length)
+{
+    write_text("GET /hold HTTP/1.1\r\n\r\n");
+    raw_until(&raw, held != nullptr);
+    rpc_http_respond(held, 304, nullptr, 0, nullptr, 0);
+    check_response("HTTP/1.1 304 Not Modified\r\n\r\n");
+}
+
+TEST(metadata_of_a_response_becomes_a_header)
+{
+    write_text("GET /hold HTTP/1.1\r\n\r\n");
+    raw_until(&raw, held != nullptr);
+    rpc_call_set_metadata(held, "name", "value");
+    respond(held, "a", 1);
+    check_response(OK
+                   "grpc-metadata-name: value\r\nContent-Length: 1\r\n\r\na");
+}
+
+TEST(second_response_to_a_request_is_ignored)
+{
+    write_text("GET /hold HTTP/1.1\r\n\r\n");
+    raw_until(&raw, held != nullptr);
+    respond(held, "a", 1);
+    respond(held, "bc", 2);
+    check_response(OK "Content-Length: 1\r\n\r\na");
+    ck_assert(!received("bc"));
+}
+
+TEST(client_of_http_1_0_gets_no_100_continue)
+{
+    write_text("POST /hold HTTP/1.0\r\nExpect: 100-continue\r\n"
+               "Content-Length: 1\r\n\r\n");
+    raw_until(&raw, held != nullptr);
+    write_text("a");
+    respond(held, "b", 1);
+    raw_until(&raw, raw.eof);
+    ck_assert(!received("Continue"));
+}
+
 TEST(large_response_is_complete, .setup = setup_large)
 {
     write_text("GET /large HTTP/1.1\r\n\r\n");
@@ -468,6 +507,17 @@ TEST(url_or_header_without_an_end_gets_431, .runs = ARRAY_LENGTH(large_heads))
     write_text(text);
     raw_until(&raw, raw.eof);
     ck_assert(received("HTTP/1.1 431 "));
+    free(text);
+}
+
+/* Each header counts 32 bytes more than its text. _i: the excess. */
+TEST(headers_may_be_as_large_as_the_limit_but_no_larger, .runs = 2)
+{
+    int size = (int)w.limits.header_bytes_max - (int)strlen("/X") - 32 + _i;
+    char *text = mem_printf("GET / HTTP/1.1\r\nX: %0*d\r\n\r\n", size, 7);
+
+    write_text(text);
+    raw_until(&raw, received(_i == 0 ? "0007 " : "HTTP/1.1 431 "));
     free(text);
 }
 

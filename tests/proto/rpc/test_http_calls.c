@@ -328,6 +328,93 @@ TEST(client_beyond_its_share_is_closed_if_it_pipelines_a_request)
     ck_assert_int_eq(w.n_closed, 1);
 }
 
+TEST(client_beyond_its_share_gets_429)
+{
+    struct budget *client;
+    struct rpc_call *c;
+
+    write_text("POST /test.T/Hold HTTP/1.1\r\nContent-Length: 1\r\n\r\na");
+    raw_until(&raw, w.held != nullptr);
+    c = w.held;
+    client = rpc_call_memory(c);
+    w.held = nullptr; /* so on_finish() sends a complete response */
+    rpc_call_abort(c, GRPC_ABORTED, "");
+    raw_until(&raw, received("\r\n\r\n"));
+    budget_add(client, memory.max / 2);
+    write_text(LIST);
+    raw_until(&raw, received("HTTP/1.1 429 "));
+    budget_subtract(client, memory.max / 2);
+}
+
+TEST(idle_call_gets_no_head_before_its_status_is_known)
+{
+    write_text("POST /test.T/Hold HTTP/1.1\r\nContent-Length: 1\r\n\r\na");
+    raw_until(&raw, w.held != nullptr);
+    rpc_call_ping_idle(w.held);
+    raw_iteration(&raw);
+    ck_assert_uint_eq(raw.input.size, 0);
+}
+
+TEST(empty_message_is_offered_for_translation)
+{
+    struct slice head, tail;
+
+    open_chat("");
+    ck_assert_ptr_nonnull(rpc_call_reserve(w.held, 0));
+    ck_assert(rpc_http_peek(w.held, &head, &tail));
+    ck_assert_uint_eq(head.size + tail.size, 0);
+    rpc_http_skip(w.held);
+    ck_assert_uint_eq(rpc_call_queued(w.held), 0);
+}
+
+static const char *const unfinished_heads[] = {"GET /", "GET / HTTP/1.1\r\nX",
+                                               "GET / HTTP/1.1\r\nX: "};
+
+TEST(unfinished_head_is_charged, .runs = ARRAY_LENGTH(unfinished_heads))
+{
+    char *text = mem_printf("%s%050000d", unfinished_heads[_i], 0);
+
+    write_text(LIST); /* this admits the connection */
+    check_body(LIST_BODY);
+    write_text(text);
+    raw_until(&raw, memory.used > strlen(text));
+    free(text);
+}
+
+static bool is_translation_paused;
+
+static size_t translate_later(struct rpc_call *c, uint8_t *text, size_t size,
+                              bool *more)
+{
+    *more = true;
+    return is_translation_paused ? 0 : translate(c, text, size, more);
+}
+
+/* The client may be gone, and an idle stream would never find out. */
+TEST(half_closed_stream_ends_once_its_queued_output_is_sent)
+{
+    static struct rpc_http later;
+
+    later = http;
+    later.translate = translate_later;
+    later.on_end = rpc_call_ping_idle; /* it leaves the call open */
+    rpc_server_set_http(w.server, &later, nullptr);
+    is_translation_paused = true;
+    write_text("POST /test.T/Chat HTTP/1.1\r\nContent-Length: 1\r\n\r\na");
+    shutdown(raw.fd, SHUT_WR);
+    raw_until(&raw, received("\r\n\r\n"));
+    for (int i = 0; i < 3; i++) {
+        raw_iteration(&raw);
+        test_clock_advance(1000);
+    }
+    ck_assert_int_eq(w.n_closed, 0);
+    is_translation_paused = false;
+    rpc_http_yield(w.held);
+    check_body("1\r\na\r\n");
+    test_clock_advance(1000);
+    raw_until(&raw, w.n_closed == 1);
+}
+
 int main(void)
 {
     return suite_run(setup, teardown);

@@ -847,6 +847,50 @@ TEST(error_text_is_sent_only_while_the_server_has_memory, .runs = 2)
     }
 }
 
+/* Each error text would need more memory. */
+TEST(client_beyond_its_share_gets_no_error_text_if_it_has_many_calls)
+{
+    enum { N = 20 };
+    struct raw_stream *s;
+
+    raw_message(&body, "k", 1, 0);
+    for (int i = 0; i < N; i++) {
+        (void)raw_post(&raw, "/test.T/Hold", body.data, body.size, true);
+    }
+    raw_until(&raw, w.n_held == N);
+    ck_assert(!rpc_call_charge(w.held, rpc_call_queue_max(w.held)));
+    s = raw_stream(&raw,
+                   raw_post(&raw, "/test.T/Echo", body.data, body.size, true));
+    raw_until(&raw, s->closed);
+    ck_assert(s->reset && s->reset_code == NGHTTP2_REFUSED_STREAM);
+}
+
+TEST(largest_connection_of_the_largest_address_is_closed_for_memory)
+{
+    static const struct {
+        int host;
+        size_t bytes;
+    } clients[] = {{2, 300000}, {2, 400000}, {2, 200000}, {3, 500000}};
+    static struct raw large[ARRAY_LENGTH(clients)];
+    struct budget *all = rpc_server_memory(w.server);
+
+    raw_message(&body, "k", 1, 0);
+    for (size_t i = 0; i < ARRAY_LENGTH(clients); i++) {
+        w.held = nullptr;
+        raw_open_from(&large[i], &w, clients[i].host);
+        (void)raw_post(&large[i], "/test.T/Hold", body.data, body.size, true);
+        raw_until(&large[i], w.held != nullptr);
+        ck_assert(rpc_call_charge(w.held, clients[i].bytes));
+    }
+    all->max = all->used;
+    ck_assert(is_served(&raw));
+    raw_until(&large[1], large[1].eof);
+    ck_assert_int_eq(w.n_closed, 1);
+    for (size_t i = 0; i < ARRAY_LENGTH(clients); i++) {
+        raw_close(&large[i]);
+    }
+}
+
 /* ---- unauthenticated connections ----------------------------------------- */
 
 static uint64_t n_over_share(void)
@@ -1004,6 +1048,18 @@ TEST(rejected_connection_does_not_search_for_capacity_with_each_call)
     ck_assert(is_served(&raw)); /* it is idle now, so a search would find it */
     ck_assert(!is_served(&rejected));
     raw_close(&rejected);
+}
+
+TEST(rejected_connection_stays_rejected_while_memory_is_used_up)
+{
+    struct budget *all = rpc_server_memory(w.server);
+    size_t bytes = all->max - all->max / 100;
+
+    raw_message(&body, "k", 1, 0);
+    budget_add(all, bytes);
+    ck_assert(!is_served(&raw));
+    ck_assert(!is_served(&raw));
+    budget_subtract(all, bytes);
 }
 
 /* Otherwise each read of a full server would visit all connections. */

@@ -5,6 +5,8 @@
 #include <string.h>
 
 #include "proto/h2/grpc.h"
+#include "proto/h2/internal.h"
+#include "proto/rpc/internal.h"
 #include "tests/proto/rpc/raw_client.h"
 #include "tests/suite.h"
 
@@ -247,6 +249,56 @@ TEST(call_with_unread_output_ends_at_its_deadline_before_any_write)
     test_clock_advance(10000);
     wait_until(w.n_closed == 1, event_base_loop(w.base, EVLOOP_ONCE));
     raw_until(&raw, raw_stream(&raw, id)->reset);
+}
+
+/* The closed window holds back only the trailers, so nothing is queued. */
+TEST(finished_call_whose_status_is_not_read_is_reset_at_its_deadline)
+{
+    open_call("10S");
+    queue_message(WINDOW_BYTES - GRPC_PREFIX_BYTES, 0);
+    receive(0);
+    rpc_call_finish(w.held, GRPC_OK, nullptr);
+    raw_iteration(&raw);
+    ck_assert_uint_eq(server_stats().calls_now, 2);
+    test_clock_advance(10000);
+    raw_until(&raw, raw_stream(&raw, id)->reset);
+    ck_assert_uint_eq(server_stats().calls_now, 1);
+}
+
+TEST(sent_part_of_a_response_counts_for_congestion_until_all_is_sent)
+{
+    const struct h2 *connection = w.held->stream.h2;
+
+    memory.max = (size_t)16 << 20;
+    queue_message(rpc_call_queue_max(w.held) / 3, 0);
+    receive(expected.size - allowed - 1);
+    ck_assert_uint_eq(rpc_call_queued(w.held), 1);
+    ck_assert(h2_is_congested(connection));
+    receive(1);
+    ck_assert(!h2_is_congested(connection));
+}
+
+TEST(queue_limit_is_the_share_but_at_most_the_largest_message)
+{
+    ck_assert_uint_eq(rpc_call_queue_max(w.held), memory.max / 4);
+    memory.max = SIZE_MAX / 2;
+    ck_assert_uint_eq(rpc_call_queue_max(w.held), INT32_MAX);
+}
+
+TEST(nothing_is_queued_on_a_stream_that_was_reset, .runs = 3)
+{
+    Etcdserverpb__RangeResponse head = ETCDSERVERPB__RANGE_RESPONSE__INIT;
+    struct buffer rest = {};
+
+    ck_assert_ptr_null(rpc_call_reserve(w.held, memory.max));
+    if (_i == 0) {
+        buffer_append(&rest, shared_bytes(shared).data, SHARED_BYTES);
+        rpc_call_reply_packed(w.held, &head.base, &rest);
+    } else {
+        ck_assert_ptr_null(rpc_call_reserve_with_tail(
+            w.held, 1, shared_bytes(shared), _i == 1 ? shared : nullptr));
+    }
+    ck_assert_uint_eq(server_stats().queued_bytes, 0);
 }
 
 TEST(client_that_reads_slowly_keeps_its_stream)

@@ -429,6 +429,42 @@ TEST(body_may_come_in_pieces)
     ck_assert_uint_eq(s->data.size, 3 * (5 + 9));
 }
 
+TEST(trailers_of_a_request_only_end_it)
+{
+    static uint8_t name[] = "grpc-timeout", value[] = "malformed";
+    const nghttp2_nv trailer = {name, value, sizeof(name) - 1,
+                                sizeof(value) - 1, 0};
+    int32_t id = raw_post(&raw, "/test.T/Chat", body.data, body.size, false);
+    struct raw_stream *s = raw_stream(&raw, id);
+
+    raw_until(&raw, s->data.size > 0);
+    ck_assert_int_eq(nghttp2_submit_trailer(raw.session, id, &trailer, 1), 0);
+    raw_until(&raw, s->closed);
+    ck_assert_int_eq(s->grpc_status, GRPC_OK);
+    ck_assert_int_eq(w.n_opened, 1);
+}
+
+/* Each field counts 32 bytes more than its text. _i: the excess. */
+TEST(header_block_may_be_as_large_as_the_limit_but_no_larger, .runs = 2)
+{
+    const char *headers[] = {":method",      "POST",         ":path",
+                             "/test.T/Echo", "content-type", "application/grpc",
+                             nullptr};
+    struct rpc_limits limits = w.limits;
+    struct raw_stream *s;
+
+    limits.header_bytes_max = 3 * 32 - (size_t)_i;
+    for (size_t i = 0; headers[i] != nullptr; i++) {
+        limits.header_bytes_max += strlen(headers[i]);
+    }
+    restart(limits);
+    s = raw_stream(&raw,
+                   raw_request(&raw, headers, body.data, body.size, true));
+    raw_until(&raw, s->closed);
+    ck_assert_int_eq(s->grpc_status,
+                     _i == 0 ? GRPC_OK : status_code(ST_HEADERS_TOO_LARGE));
+}
+
 TEST(early_response_is_followed_by_a_reset_without_error)
 {
     struct raw_stream *s = raw_stream(
@@ -859,6 +895,47 @@ TEST(request_after_the_last_stream_of_goaway_is_not_served)
     raw_until(&raw, s->closed);
     ck_assert_int_eq(s->grpc_status, -1);
     ck_assert_int_eq(w.n_held, 0);
+}
+
+TEST(drain_ends_although_a_client_ignores_its_ping)
+{
+    struct rpc_stats stats;
+
+    raw_until(&raw, raw.settings);
+    rpc_server_drain(w.server, ignore, nullptr);
+    world_iteration(&w);
+    test_clock_advance((int64_t)w.limits.ping_timeout_ms);
+    world_until(&w, (rpc_server_get_stats(w.server, &stats),
+                     stats.connections_now == 0));
+}
+
+TEST(drain_closes_a_connection_that_has_sent_nothing)
+{
+    struct rpc_stats stats;
+
+    world_until(&w, (rpc_server_get_stats(w.server, &stats),
+                     stats.connections_now == 1));
+    rpc_server_drain(w.server, nullptr, nullptr);
+    world_iteration(&w);
+    rpc_server_get_stats(w.server, &stats);
+    ck_assert_uint_eq(stats.connections_now, 0);
+}
+
+TEST(active_peer_is_pinged_once_it_becomes_idle)
+{
+    struct rpc_limits limits = w.limits;
+
+    limits.ping_interval_ms = 10000;
+    restart(limits);
+    raw_until(&raw, raw.settings);
+    for (unsigned i = 1; i <= 3; i++) {
+        test_clock_advance(6000);
+        nghttp2_submit_ping(raw.session, 0, nullptr);
+        raw_until(&raw, raw.n_pongs == i);
+    }
+    ck_assert_uint_eq(raw.n_pings, 0);
+    test_clock_advance(10000);
+    raw_until(&raw, raw.n_pings == 1);
 }
 
 int main(void)
