@@ -241,7 +241,7 @@ check-asan: ## run the unit tests with the address and undefined-behaviour sanit
 # These tests start no thread, so the thread sanitizer cannot find anything in them.
 ONE_THREAD := hostile/% raft/% sim/% $(addsuffix /%,$(addprefix proto/,etcdfile h2 json tls)) \
 	$(patsubst %,proto/rpc/test_%.c,bad_input channel clients http http_calls interceptor) \
-	$(patsubst %,proto/rpc/test_%.c,limits output rpc share status tls wire) \
+	$(patsubst %,proto/rpc/test_%.c,limits output rpc share sockets status tls wire) \
 	$(addsuffix /%,$(addprefix server/,auth backup join kv options peers salvage state)) \
 	$(patsubst %,server/recovery/test_%.c,datadir releases) \
 	%/test_cert.c %/test_outcomes.c %/test_pack.c %/test_transactions.c
