@@ -12,6 +12,7 @@
 #include "proto/base/net.h"
 #include "proto/base/text.h"
 #include "proto/h2/grpc.h"
+#include "proto/rpc/internal.h"
 #include "tests/wire.h"
 
 struct raw_stream *raw_stream(struct raw *raw, int32_t id)
@@ -171,6 +172,20 @@ void raw_open_from(struct raw *raw, struct world *w, int host)
     nghttp2_option_del(option);
     nghttp2_session_callbacks_del(cb);
     nghttp2_submit_settings(raw->session, 0, nullptr, 0);
+}
+
+void raw_use_small_socket(struct raw *raw)
+{
+    const struct sockaddr address = {.sa_family = AF_UNIX};
+    int fds[2], bytes = 4096;
+
+    ck_assert_int_eq(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, fds),
+                     0);
+    ck_assert_int_eq(
+        setsockopt(fds[0], SOL_SOCKET, SO_SNDBUF, &bytes, sizeof(bytes)), 0);
+    server_accept(raw->w->server, fds[0], &address, nullptr);
+    close(raw->fd);
+    raw->fd = fds[1];
 }
 
 void raw_close(struct raw *raw)

@@ -51,6 +51,11 @@ void raw_connect_from(struct raw *raw, struct world *w, int host);
  */
 void raw_open(struct raw *raw, struct world *w);
 void raw_open_from(struct raw *raw, struct world *w, int host);
+/*
+ * Before anything is sent, replace the socket with one in which the server can
+ * leave only a few KiB unread.
+ */
+void raw_use_small_socket(struct raw *raw);
 void raw_close(struct raw *raw);
 
 /* Write the bytes unchanged. */

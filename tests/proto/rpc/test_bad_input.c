@@ -389,9 +389,13 @@ TEST(server_survives_random_bytes, .runs = 16)
     raw_until(&raw, raw.eof);
 }
 
-/* These are unknown fields of each wire type. None may end the depth check. */
-static const char *const first_fields[] = {"", "\x78\x01", "\x79zzzzzzzz",
-                                           "\x7a\x01z", "\x7dzzzz"};
+/*
+ * These are unknown fields of each wire type, and a nested message. None may
+ * end the depth check.
+ */
+static const char *const first_fields[] = {
+    "",          "\x78\x01", "\x79zzzzzzzz",
+    "\x7a\x01z", "\x7dzzzz", "\x0a\x02\x08\x01"};
 
 TEST(deeply_nested_messages_are_rejected, .runs = ARRAY_LENGTH(first_fields))
 {

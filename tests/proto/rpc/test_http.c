@@ -137,6 +137,14 @@ static void write_text(const char *text)
     raw_write(&raw, text, strlen(text));
 }
 
+static struct rpc_stats server_stats(void)
+{
+    struct rpc_stats stats;
+
+    rpc_server_get_stats(w.server, &stats);
+    return stats;
+}
+
 static bool received(const char *text)
 {
     return raw.input.size >= strlen(text) &&
@@ -181,6 +189,9 @@ static const struct {
      OK "Content-Length: 8\r\n" CLOSE "\r\nGET /a  "},
     {"GET /a HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n\r\n",
      OK "Content-Length: 8\r\n\r\nGET /a  "},
+    {"POST / HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n"
+     "Content-Length: 3\r\n\r\nabc",
+     OK "Content-Length: 11\r\n\r\nPOST /  abc"},
     {"POST / HTTP/1.1\r\nContent-Length: 2\r\nContent-Length: 3\r\n\r\nabc",
      "HTTP/1.1 400 Bad Request\r\n"},
     {"GET / HTTP/1.1\r\nNo colon\r\n\r\n", "HTTP/1.1 400 Bad Request\r\n"},
@@ -267,6 +278,16 @@ TEST(second_response_to_a_request_is_ignored)
     respond(held, "bc", 2);
     check_response(OK "Content-Length: 1\r\n\r\na");
     ck_assert(!received("bc"));
+}
+
+TEST(request_gets_100_continue_only_after_all_its_headers)
+{
+    write_text("POST / HTTP/1.1\r\nExpect: 100-continue\r\nX: y\r\n");
+    world_until(&w, server_stats().calls == 1);
+    ck_assert_uint_eq(server_stats().traffic.sent, 0);
+    write_text("Content-Length: 1\r\n\r\n");
+    raw_until(&raw, received("HTTP/1.1 100 Continue\r\n\r\n"));
+    ck_assert_uint_eq(server_stats().traffic.sent, raw.input.size);
 }
 
 TEST(client_of_http_1_0_gets_no_100_continue)
@@ -610,6 +631,90 @@ TEST(slow_response_and_idle_connection_have_no_timeout, .setup = setup_skipping)
     write_text("GET /next HTTP/1.1\r\n\r\n");
     raw_until(&raw, raw.eof || received("GET /next  "));
     ck_assert(received("GET /next  ") && !received(CLOSE));
+}
+
+TEST(long_pipeline_stays_in_the_socket, .setup = setup_large)
+{
+    static const char more[100000];
+
+    write_long_pipeline();
+    for (int i = 0; i < 20; i++) {
+        (void)send(raw.fd, more, sizeof(more),
+                   MSG_NOSIGNAL); /* it may be full */
+        (void)event_base_loop(w.base, EVLOOP_NONBLOCK);
+    }
+    ck_assert_uint_lt(server_stats().traffic.received, 4 * sizeof(more));
+}
+
+/* ---- the end of a connection --------------------------------------------- */
+
+/* _i: the server has closed its side first. */
+TEST(connection_without_a_request_is_freed_when_its_client_closes, .runs = 2,
+     .setup = setup_large)
+{
+    uint64_t start_ms;
+
+    write_text(_i == 0 ? "GET /a HTTP/1.1\r\n\r\n" : "GET /a HTTP/1.0\r\n\r\n");
+    raw_until(&raw, received("GET /a  "));
+    start_ms = clock_ms();
+    shutdown(raw.fd, SHUT_WR);
+    world_until(&w, server_stats().connections_now == 0);
+    ck_assert_uint_lt(clock_ms() - start_ms, w.limits.handshake_ms);
+}
+
+TEST(closed_connection_is_freed_although_its_client_stays, .setup = setup_large)
+{
+    write_text("GET /a HTTP/1.0\r\n\r\n");
+    raw_until(&raw, raw.eof);
+    test_clock_advance((int64_t)w.limits.handshake_ms);
+    world_until(&w, server_stats().connections_now == 0);
+}
+
+/* The request ends, but most of its response still waits for the socket. */
+static void respond_into_full_socket(const char *request)
+{
+    static char text[100000];
+
+    raw_use_small_socket(&raw);
+    write_text(request);
+    world_until(&w, held != nullptr);
+    memcpy(text + sizeof(text) - sizeof("end"), "end", sizeof("end"));
+    respond(held, text, sizeof(text));
+    world_until(&w, n_closed == 1 && server_stats().connections_now == 1);
+    ck_assert_uint_gt(server_stats().queued_bytes, 0);
+}
+
+/* Row 0: the server closes first. Row 1: the client does. */
+TEST(end_of_the_last_response_is_written_before_the_close, .runs = 2,
+     .setup = setup_large)
+{
+    respond_into_full_socket(_i == 0 ? "GET /hold HTTP/1.0\r\n\r\n"
+                                     : "GET /hold HTTP/1.1\r\n\r\n");
+    if (_i == 1) {
+        shutdown(raw.fd, SHUT_WR);
+    }
+    raw_until(&raw, raw.eof);
+    ck_assert(received("end"));
+}
+
+TEST(client_that_does_not_read_the_end_of_a_response_is_closed,
+     .setup = setup_skipping)
+{
+    respond_into_full_socket("GET /hold HTTP/1.1\r\n\r\n");
+    test_clock_advance((int64_t)w.limits.client_timeout_ms);
+    world_until(&w, server_stats().connections_now == 0);
+}
+
+TEST(client_that_reads_slowly_keeps_its_connection, .setup = setup_skipping)
+{
+    respond_into_full_socket("GET /hold HTTP/1.1\r\n\r\n");
+    for (int i = 0; i < 4; i++) {
+        raw_iteration(&raw);
+        world_iteration(&w);
+        test_clock_advance((int64_t)w.limits.client_timeout_ms / 2);
+    }
+    raw_until(&raw, raw.eof || received("end"));
+    ck_assert(received("end"));
 }
 
 int main(void)

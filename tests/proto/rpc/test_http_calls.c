@@ -10,6 +10,7 @@
 #include <string.h>
 #include <sys/socket.h>
 
+#include "proto/base/text.h"
 #include "proto/h2/grpc.h"
 #include "proto/rpc/http.h"
 #include "tests/proto/rpc/raw_client.h"
@@ -96,15 +97,26 @@ static const struct rpc_http http = {
     .translate = translate,
 };
 
-static void setup(void)
+static void start(bool limits_unauthenticated)
 {
     world_init(&w);
+    w.limits.limits_unauthenticated = limits_unauthenticated;
     memory = (struct budget){.max = (size_t)64 << 20};
     w.limits.memory = &memory;
     w.limits.client_timeout_ms = TIMEOUT_MS;
     world_start(&w);
     rpc_server_set_http(w.server, &http, nullptr);
     raw_connect(&raw, &w);
+}
+
+static void setup(void)
+{
+    start(false);
+}
+
+static void setup_unauthenticated(void)
+{
+    start(true);
 }
 
 static void teardown(void)
@@ -236,6 +248,27 @@ TEST(message_with_a_shared_tail_is_translated_whole)
     free(key);
 }
 
+TEST(shared_tail_belongs_only_to_its_own_message)
+{
+    struct buffer b = {};
+    struct shared *shared;
+    struct slice head, tail;
+
+    text_printf(&b, "%05000d", 0);
+    shared = shared_new(&b);
+    open_chat("");
+    ck_assert_ptr_nonnull(rpc_call_reserve(w.held, 10));
+    ck_assert_ptr_nonnull(
+        rpc_call_reserve_with_tail(w.held, 20, shared_bytes(shared), shared));
+    for (size_t i = 0; i < 2; i++) {
+        ck_assert(rpc_http_peek(w.held, &head, &tail));
+        ck_assert_uint_eq(head.size, 10 + 10 * i);
+        ck_assert_uint_eq(tail.size, 5000 * i);
+        rpc_http_skip(w.held);
+    }
+    shared_release(shared);
+}
+
 /* Announces a chunk of two bytes, writes it in two steps, and then one more. */
 static size_t translate_in_steps(struct rpc_call *c, uint8_t *text, size_t,
                                  bool *more)
@@ -328,8 +361,10 @@ TEST(client_beyond_its_share_is_closed_if_it_pipelines_a_request)
     ck_assert_int_eq(w.n_closed, 1);
 }
 
-TEST(client_beyond_its_share_gets_429)
+/* _i: the whole server has hardly any memory left. */
+TEST(client_beyond_its_share_gets_429, .runs = 2)
 {
+    size_t bytes = memory.max - memory.max / (_i == 0 ? 2 : 32);
     struct budget *client;
     struct rpc_call *c;
 
@@ -340,10 +375,10 @@ TEST(client_beyond_its_share_gets_429)
     w.held = nullptr; /* so on_finish() sends a complete response */
     rpc_call_abort(c, GRPC_ABORTED, "");
     raw_until(&raw, received("\r\n\r\n"));
-    budget_add(client, memory.max / 2);
+    budget_add(client, bytes);
     write_text(LIST);
     raw_until(&raw, received("HTTP/1.1 429 "));
-    budget_subtract(client, memory.max / 2);
+    budget_subtract(client, bytes);
 }
 
 TEST(idle_call_gets_no_head_before_its_status_is_known)
@@ -413,6 +448,84 @@ TEST(half_closed_stream_ends_once_its_queued_output_is_sent)
     check_body("1\r\na\r\n");
     test_clock_advance(1000);
     raw_until(&raw, w.n_closed == 1);
+}
+
+static void flush_too_early(struct world *, struct rpc_call *c)
+{
+    rpc_loop_flush(w.loop);
+    ck_assert_uint_gt(rpc_call_queued(c), 0);
+}
+
+TEST(flush_does_nothing_while_a_request_is_parsed)
+{
+    w.in_message = flush_too_early;
+    open_chat("");
+}
+
+TEST(body_of_a_unary_call_has_no_timeout_while_it_arrives)
+{
+    write_text(
+        "POST /test.T/Hold HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n");
+    for (int i = 0; i < 5; i++) {
+        write_text("0"); /* a leading zero of the chunk's size */
+        raw_iteration(&raw);
+        raw_iteration(&raw);
+        test_clock_advance(TIMEOUT_MS / 2);
+    }
+    write_text("1\r\na\r\n0\r\n\r\n");
+    raw_until(&raw, w.held != nullptr || raw.input.size > 0);
+    ck_assert_ptr_nonnull(w.held);
+}
+
+/* Such a stream may be a watch, whose client is paused. */
+TEST(open_stream_may_stay_unread_for_any_time)
+{
+    Etcdserverpb__RangeResponse m = ETCDSERVERPB__RANGE_RESPONSE__INIT;
+    Mvccpb__KeyValue pair = MVCCPB__KEY_VALUE__INIT, *pairs = &pair;
+    static uint8_t key[100000];
+
+    raw_use_small_socket(&raw);
+    open_chat("");
+    pair.key = (ProtobufCBinaryData){sizeof(key), key};
+    m.n_kvs = 1;
+    m.kvs = &pairs;
+    rpc_call_send(w.held, &m.base);
+    for (int i = 0; i < 4; i++) {
+        world_iteration(&w);
+        test_clock_advance(TIMEOUT_MS);
+    }
+    ck_assert_int_eq(w.n_closed, 0);
+    raw_until(&raw, raw.input.size > sizeof(key));
+}
+
+/* Each message is a write of its own. _i: the connection is admitted. */
+TEST(one_flush_makes_few_writes_for_unauthenticated_connections, .runs = 2,
+     .setup = setup_unauthenticated)
+{
+    Etcdserverpb__RangeResponse m = ETCDSERVERPB__RANGE_RESPONSE__INIT;
+    Mvccpb__KeyValue pair = MVCCPB__KEY_VALUE__INIT, *pairs = &pair;
+    uint8_t key = 'k';
+    uint64_t start_ms;
+
+    open_chat("");
+    if (_i == 1) {
+        rpc_call_admit(w.held);
+    }
+    pair.key = (ProtobufCBinaryData){1, &key};
+    m.n_kvs = 1;
+    m.kvs = &pairs;
+    for (int i = 0; i < 300; i++) {
+        rpc_call_send(w.held, &m.base);
+    }
+    rpc_loop_flush(w.loop);
+    ck_assert_int_eq(rpc_call_queued(w.held) == 0, _i == 1);
+    /* The loop must wake up for the rest without any other event. */
+    event_del(w.tick);
+    start_ms = clock_ms();
+    (void)event_base_loop(w.base, _i == 0 ? EVLOOP_ONCE : EVLOOP_NONBLOCK);
+    rpc_loop_flush(w.loop);
+    ck_assert_uint_eq(rpc_call_queued(w.held), 0);
+    ck_assert_uint_lt(clock_ms() - start_ms, 500);
 }
 
 int main(void)

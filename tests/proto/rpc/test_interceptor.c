@@ -222,27 +222,6 @@ TEST(method_cannot_admit_more_clients_than_the_limit, .setup = init)
     raw_close(&second);
 }
 
-/* The message takes several MB when it is decoded. _i: the limit applies. */
-TEST(decoded_size_is_limited_before_authentication, .runs = 2, .setup = init)
-{
-    enum { FIELDS = 100000 };
-    int32_t id;
-
-    knows_caller = false;
-    interceptor.check_credentials = nullptr;
-    w.limits.limits_unauthenticated = _i == 1;
-    start();
-    buffer_reserve(&body, GRPC_PREFIX_BYTES);
-    grpc_put_prefix(body.data, (size_t)2 * FIELDS);
-    body.size = GRPC_PREFIX_BYTES;
-    for (int i = 0; i < FIELDS; i++) {
-        buffer_append(&body, "\x78\x00", 2); /* an unknown field is kept */
-    }
-    id = raw_post(&raw, "/test.T/Sum", body.data, body.size, true);
-    ck_assert_int_eq(status_of(&raw, raw_stream(&raw, id)),
-                     _i == 1 ? GRPC_RESOURCE_EXHAUSTED : GRPC_OK);
-}
-
 static const struct {
     bool limits_unauthenticated, is_admitted;
     enum grpc_code code;
@@ -252,22 +231,58 @@ static const struct {
     {false, false, GRPC_OK},
 };
 
+static void start_for_large_message(int row)
+{
+    knows_caller = false;
+    interceptor.check_credentials = nullptr;
+    w.limits.limits_unauthenticated =
+        large_messages[row].limits_unauthenticated;
+    start();
+    (void)post(&raw, "/test.T/Hold", 1);
+    raw_until(&raw, w.held != nullptr);
+    if (large_messages[row].is_admitted) {
+        rpc_call_admit(w.held);
+    }
+}
+
 TEST(message_size_is_limited_only_before_authentication,
      .runs = ARRAY_LENGTH(large_messages), .setup = init)
 {
     const size_t size = RPC_UNAUTHENTICATED_MESSAGE_BYTES;
 
-    knows_caller = false;
-    interceptor.check_credentials = nullptr;
-    w.limits.limits_unauthenticated = large_messages[_i].limits_unauthenticated;
-    start();
-    (void)post(&raw, "/test.T/Hold", 1);
-    raw_until(&raw, w.held != nullptr);
-    if (large_messages[_i].is_admitted) {
-        rpc_call_admit(w.held);
-    }
+    start_for_large_message(_i);
     ck_assert_int_eq(status_of(&raw, post(&raw, "/test.T/Sum", size)),
                      large_messages[_i].code);
+}
+
+/* The message is small enough, but takes several MB when it is decoded. */
+TEST(decoded_size_is_limited_before_authentication,
+     .runs = ARRAY_LENGTH(large_messages), .setup = init)
+{
+    enum { FIELDS = 100000 };
+    int32_t id;
+
+    start_for_large_message(_i);
+    grpc_put_prefix(body.data, (size_t)2 * FIELDS);
+    body.size = GRPC_PREFIX_BYTES;
+    for (int i = 0; i < FIELDS; i++) {
+        buffer_append(&body, "\x78\x00", 2); /* an unknown field is kept */
+    }
+    id = raw_post(&raw, "/test.T/Sum", body.data, body.size, true);
+    ck_assert_int_eq(status_of(&raw, raw_stream(&raw, id)),
+                     large_messages[_i].code);
+}
+
+TEST(unauthenticated_connection_is_closed_after_the_timeout_but_not_before,
+     .setup = init)
+{
+    start_for_large_message(0);
+    for (int i = 0; i < 3; i++) {
+        ck_assert_int_eq(w.n_closed, 0);
+        test_clock_advance((int64_t)w.limits.client_timeout_ms / 2);
+        raw_iteration(&raw);
+    }
+    ck_assert_int_eq(w.n_closed, 1);
 }
 
 int main(void)

@@ -2,6 +2,8 @@
  * test_share.c - each part of a request is charged to its client, and what a
  * client may still do once its share of the memory is used up.
  */
+#include <string.h>
+
 #include "proto/h2/grpc.h"
 #include "proto/rpc/internal.h"
 #include "tests/proto/rpc/raw_client.h"
@@ -182,6 +184,38 @@ TEST(client_beyond_its_share_may_use_a_stream_that_it_reads)
     }
     ck_assert(is_answered());
     ck_assert_int_eq(w.n_closed, 0);
+}
+
+TEST(client_beyond_its_share_loses_only_the_stream_that_it_does_not_read)
+{
+    int32_t other = raw_post(&raw, "/test.T/Sum", nullptr, 0, false);
+
+    memset(rpc_call_reserve(w.held, 500000), 'x', 500000);
+    raw_until(&raw, w.n_opened == 2);
+    use_up_the_share();
+    raw_send_data(&raw, other, body.data, body.size, false);
+    nghttp2_submit_ping(raw.session, 0, nullptr);
+    raw_until(&raw, raw.n_pongs == 1);
+    raw_iteration(&raw);
+    ck_assert_int_eq(w.n_closed, 0);
+    send_body();
+    raw_until(&raw, w.n_closed == 1);
+    ck_assert_ptr_null(w.held);
+}
+
+TEST(malformed_message_is_not_blamed_on_a_small_share)
+{
+    memory.max = (size_t)1 << 20;
+    body.data[GRPC_PREFIX_BYTES + 1] = 100; /* the size of the key */
+    ck_assert(!is_answered());
+    ck_assert_int_eq(raw_stream(&raw, chat)->grpc_status, GRPC_INTERNAL);
+}
+
+TEST(limit_for_decoding_does_not_apply_to_the_handler)
+{
+    (void)raw_post(&raw, "/test.T/Hold", body.data, body.size, true);
+    raw_until(&raw, w.n_held == 1);
+    ck_assert_uint_eq(rpc_call_arena(w.held)->allocator_left, SIZE_MAX);
 }
 
 TEST(stream_whose_next_message_is_always_incomplete_does_not_time_out)

@@ -11,6 +11,7 @@
 #include "proto/rpc/internal.h"
 #include "tests/proto/rpc/raw_client.h"
 #include "tests/suite.h"
+#include "tests/wire.h"
 
 #define MEASURE_MS 100 /* as in admission.c */
 
@@ -33,7 +34,7 @@ static void send_only(void)
     world_iteration(&w);
 }
 
-static void setup(void)
+static void start(bool has_small_socket)
 {
     const nghttp2_settings_entry window = {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE,
                                            1 << 30};
@@ -44,6 +45,9 @@ static void setup(void)
     w.limits.charges_sockets = true;
     world_start(&w);
     raw_open(&raw, &w);
+    if (has_small_socket) {
+        raw_use_small_socket(&raw);
+    }
     nghttp2_submit_settings(raw.session, 0, &window, 1);
     nghttp2_session_set_local_window_size(raw.session, 0, 0, 1 << 30);
     raw_message(&body, "k", 1, 0);
@@ -52,6 +56,16 @@ static void setup(void)
     raw_until(&raw, stream->data.size > 0);
     raw_iteration(&raw);
     connection = w.held->stream.h2;
+}
+
+static void setup(void)
+{
+    start(false);
+}
+
+static void setup_small(void)
+{
+    start(true);
 }
 
 static void teardown(void)
@@ -116,6 +130,7 @@ TEST(socket_that_has_become_empty_is_no_longer_charged)
 TEST(connection_with_a_full_socket_keeps_its_own_bytes)
 {
     fill_socket((size_t)16 << 20);
+    ck_assert_uint_gt(connection->socket_bytes, 0);
     ck_assert_uint_eq(rpc_call_memory(w.held)->overhead,
                       connection->socket_bytes);
 }
@@ -166,6 +181,35 @@ TEST(limit_is_enforced_while_all_connections_are_idle)
     (void)rpc_call_charge(w.held, memory.max);
     world_until(&w, w.n_closed == 1);
     ck_assert_uint_eq(server_stats().out_of_memory, 1);
+}
+
+TEST(small_client_survives_an_excess_and_the_limit_applies_afterwards)
+{
+    budget_add(&memory, 2 * memory.max); /* as by closed connections */
+    test_clock_advance(MEASURE_MS);
+    world_iteration(&w);
+    ck_assert_int_eq(w.n_closed, 0);
+    budget_subtract(&memory, 2 * memory.max);
+    test_clock_advance(MEASURE_MS);
+    world_iteration(&w);
+    (void)rpc_call_charge(w.held, memory.max);
+    world_until(&w, w.n_closed == 1);
+}
+
+TEST(limit_is_enforced_for_connections_that_send_nothing)
+{
+    int fds[200];
+
+    memory.max = memory.used + 20000;
+    for (size_t i = 0; i < ARRAY_LENGTH(fds); i++) {
+        fds[i] = wire_connect((struct wire_socket){.port = w.port});
+        world_until(&w, server_stats().connections == i + 2);
+        ck_assert_uint_le(server_stats().memory_bytes, memory.max);
+    }
+    ck_assert_uint_gt(server_stats().out_of_memory, 0);
+    for (size_t i = 0; i < ARRAY_LENGTH(fds); i++) {
+        close(fds[i]);
+    }
 }
 
 /* Row 0: the server reads. Row 1: it writes. */
@@ -226,18 +270,109 @@ TEST(write_to_a_reset_connection_ends_its_calls)
     ck_assert_int_eq(w.n_closed, 1);
 }
 
-TEST(drain_waits_until_the_last_response_is_written)
+TEST(drain_waits_until_the_last_response_is_written, .setup = setup_small)
 {
-    const size_t size = (size_t)4 << 20;
+    const size_t size = 100000; /* one write has it, and its trailers */
 
     stream->data.size = 0;
     rpc_server_drain(w.server, nullptr, nullptr);
+    raw_until(&raw, raw.n_pings == 1);
+    ck_assert(raw.goaway); /* the ping confirms that this has arrived */
     raw_until(&raw, connection->goaway == H2_GOAWAY_FINAL);
-    fill_socket(size);
-    raw_send_data(&raw, 1, nullptr, 0, true);
+    memset(rpc_call_reserve(w.held, size), 'x', size);
+    rpc_call_finish(w.held, GRPC_OK, nullptr);
     raw_until(&raw, raw.eof);
     ck_assert_int_eq(stream->grpc_status, GRPC_OK);
     ck_assert_uint_eq(stream->data.size, GRPC_PREFIX_BYTES + size);
+}
+
+TEST(small_messages_wait_while_the_socket_accepts_nothing, .setup = setup_small)
+{
+    size_t size = stream->data.size;
+
+    while (server_stats().queued_bytes == 0) {
+        *rpc_call_reserve(w.held, 1) = 'x';
+        size += GRPC_PREFIX_BYTES + 1;
+        rpc_loop_flush(w.loop);
+        ck_assert_int_eq(w.n_closed, 0);
+    }
+    raw_until(&raw, stream->data.size == size);
+}
+
+/* It is the connection that is slow, so none of its streams is at fault. */
+TEST(response_behind_a_full_socket_is_not_reset, .setup = setup_small)
+{
+    fill_socket(500000);
+    rpc_call_finish(w.held, GRPC_OK, nullptr);
+    for (int i = 0; i < 4; i++) {
+        test_clock_advance((int64_t)w.limits.client_timeout_ms / 2);
+        world_iteration(&w);
+    }
+    raw_until(&raw, stream->closed);
+    ck_assert_int_eq(stream->grpc_status, GRPC_OK);
+}
+
+static void flush_too_early(struct world *, struct rpc_call *c)
+{
+    uint64_t sent = server_stats().traffic.sent;
+
+    rpc_call_ping_idle(c);
+    rpc_loop_flush(w.loop);
+    ck_assert_uint_eq(server_stats().traffic.sent, sent);
+}
+
+static void flush_when_sent(struct rpc_call *c)
+{
+    flush_too_early(&w, c);
+    w.held = c;
+}
+
+static void send_empty_message(struct rpc_call *c)
+{
+    ck_assert_ptr_nonnull(rpc_call_reserve(c, 0));
+    flush_too_early(&w, c);
+}
+
+/* nghttp2 must not be called from its own callbacks. */
+TEST(flush_does_nothing_during_a_read_or_another_flush)
+{
+    static const struct rpc_method method = {
+        .path = "/test.T/Push",
+        .request = &etcdserverpb__range_request__descriptor,
+        .client_streams = true,
+        .on_open = send_empty_message,
+        .on_sent = flush_when_sent};
+
+    w.held = nullptr;
+    rpc_server_add(w.server, &method, 1, &w);
+    (void)raw_post(&raw, method.path, nullptr, 0, false);
+    raw_until(&raw, w.held != nullptr);
+}
+
+/* One shared event can be queued for many connections at almost no cost. */
+TEST(one_flush_writes_a_part_of_many_medium_responses_and_all_small_ones)
+{
+    enum { N = 100, SIZE = 60000 };
+    static struct raw clients[N];
+    struct rpc_call *calls[N], *small = w.held;
+
+    for (int i = 0; i < N; i++) {
+        raw_open_from(&clients[i], &w, 2 + i);
+        (void)raw_post(&clients[i], "/test.T/Hold", body.data, body.size, true);
+        raw_until(&clients[i], w.n_held == i + 1);
+        calls[i] = w.held;
+    }
+    for (int i = 0; i < N; i++) {
+        memset(rpc_call_reserve(calls[i], SIZE), 'x', SIZE);
+    }
+    ck_assert_ptr_nonnull(rpc_call_reserve(small, 0));
+    rpc_loop_flush(w.loop);
+    ck_assert_uint_eq(rpc_call_queued(calls[N / 2]), 0);
+    ck_assert_uint_gt(rpc_call_queued(calls[N - 1]), 0);
+    ck_assert_uint_eq(rpc_call_queued(small), 0);
+    for (int i = 0; i < N; i++) {
+        raw_close(&clients[i]);
+    }
 }
 
 int main(void)
