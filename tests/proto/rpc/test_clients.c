@@ -103,6 +103,15 @@ TEST(connection_is_idle_since_its_last_call)
     ck_assert_ptr_eq(clients_longest_idle(&cs), &links[1]);
 }
 
+TEST(removed_connection_is_never_chosen)
+{
+    clients_add(&cs, &links[0], from(1));
+    clients_add(&cs, &links[1], from(1));
+    clients_remove(&cs, &links[0]);
+    links[0].client = nullptr;
+    ck_assert_ptr_eq(clients_longest_idle(&cs), &links[1]);
+}
+
 TEST(largest_client_is_returned)
 {
     struct sockaddr_in6 in6 = {.sin6_family = AF_INET6,

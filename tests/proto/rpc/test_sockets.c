@@ -286,6 +286,24 @@ TEST(drain_waits_until_the_last_response_is_written, .setup = setup_small)
     ck_assert_uint_eq(stream->data.size, GRPC_PREFIX_BYTES + size);
 }
 
+TEST(drained_connection_leaves_its_last_response_to_the_kernel)
+{
+    size_t size = stream->data.size;
+
+    rpc_server_drain(w.server, nullptr, nullptr);
+    raw_until(&raw, connection->goaway == H2_GOAWAY_FINAL);
+    while (!net_has_unsent(connection->fd)) {
+        memset(rpc_call_reserve(w.held, 4000), 'x', 4000);
+        size += GRPC_PREFIX_BYTES + 4000;
+        rpc_loop_flush(w.loop);
+    }
+    rpc_call_finish(w.held, GRPC_OK, nullptr);
+    world_until(&w, server_stats().connections_now == 0);
+    raw_until(&raw, raw.eof);
+    ck_assert_int_eq(stream->grpc_status, GRPC_OK);
+    ck_assert_uint_eq(stream->data.size, size);
+}
+
 TEST(small_messages_wait_while_the_socket_accepts_nothing, .setup = setup_small)
 {
     size_t size = stream->data.size;

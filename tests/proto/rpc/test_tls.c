@@ -267,6 +267,40 @@ TEST(handshakes_that_trickle_in_do_not_starve_new_ones, .setup = start_crowd)
     release_crowd();
 }
 
+/*
+ * Without close_notify, a client cannot tell the end of a response from a
+ * truncation. Row 0: the server frees the connection. Row 1: it lingers.
+ */
+TEST(server_ends_tls_before_it_closes, .runs = 2)
+{
+    static const char request[] = "GET / HTTP/1.0\r\n\r\n";
+    struct pollfd input = {.events = POLLIN};
+    struct buffer out = {};
+
+    raw_connect(&crowd[0], &w);
+    input.fd = crowd[0].fd;
+    sessions[0] = tls_connect(w.tls, "localhost");
+    wait_until(tls_is_open(sessions[0]),
+               (continue_client(0), world_iteration(&w)));
+    /* A space begins neither HTTP/1 nor HTTP/2. */
+    tls_encrypt(sessions[0], _i == 0 ? " " : request,
+                _i == 0 ? 1 : strlen(request), &out);
+    raw_write(&crowd[0], out.data, out.size);
+    while (!tls_is_ended(sessions[0])) {
+        static uint8_t in[8192], plain[sizeof(in) + TLS_RECORD_BYTES];
+        ssize_t n;
+
+        world_until(&w, poll(&input, 1, 0) == 1);
+        n = recv(input.fd, in, sizeof(in), 0);
+        ck_assert_int_gt(n, 0);
+        (void)tls_decrypt(sessions[0], in, (size_t)n, plain);
+    }
+    ck_assert_ptr_null(tls_error(sessions[0]));
+    buffer_release(&out);
+    tls_session_free(sessions[0]);
+    raw_close(&crowd[0]);
+}
+
 int main(void)
 {
     return suite_run(start, stop);

@@ -429,6 +429,29 @@ TEST(body_may_come_in_pieces)
     ck_assert_uint_eq(s->data.size, 3 * (5 + 9));
 }
 
+static void hold_call(struct rpc_call *c, const ProtobufCMessage *)
+{
+    w.held = c;
+}
+
+/* AuthUserAddRequest has a string in field 1, and RangeRequest has bytes. */
+TEST(handler_learns_that_a_zero_byte_has_cut_a_string, .runs = 3)
+{
+    static struct rpc_method method = {.path = "/test.T/Text",
+                                       .on_message = hold_call};
+
+    method.request = _i == 2 ? &etcdserverpb__range_request__descriptor
+                             : &etcdserverpb__auth_user_add_request__descriptor;
+    rpc_server_add(w.server, &method, 1, &w);
+    body.size = 0;
+    raw_message(&body, _i == 0 ? "abc" : "a\0c", 3, 0);
+    (void)raw_post(&raw, method.path, body.data, body.size, true);
+    raw_until(&raw, w.held != nullptr);
+    ck_assert_int_eq(rpc_call_has_cut_string(w.held), _i == 1);
+    ck_assert_uint_eq(rpc_call_request_bytes(w.held),
+                      body.size - GRPC_PREFIX_BYTES);
+}
+
 TEST(trailers_of_a_request_only_end_it)
 {
     static uint8_t name[] = "grpc-timeout", value[] = "malformed";
