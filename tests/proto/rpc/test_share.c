@@ -138,6 +138,7 @@ TEST(memory_of_a_call_does_not_grow_when_it_is_reused)
         raw_until(&raw, w.n_held == i);
         bytes = i == 1 ? w.held->arena.bytes : bytes;
         ck_assert_uint_eq(w.held->arena.bytes, bytes);
+        ck_assert_uint_eq(w.loop->n_spare_calls, 0);
         rpc_call_finish(w.held, GRPC_OK, nullptr);
         raw_until(&raw, raw_stream(&raw, id)->closed);
     }

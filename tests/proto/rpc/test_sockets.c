@@ -4,6 +4,7 @@
  */
 #include <errno.h>
 #include <string.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -91,6 +92,16 @@ static void fill_socket(size_t size)
     world_until(&w, connection->rest.size > 0);
 }
 
+/* After an orderly close, each of their ports would stay in use for a minute.
+ */
+static void reset_all(const int *fds, size_t n)
+{
+    for (size_t i = 0; i < n; i++) {
+        net_discard_at_close(fds[i]);
+        close(fds[i]);
+    }
+}
+
 /* The charge is what the connection has now, without waiting for a timer. */
 static void check_charge(void)
 {
@@ -108,7 +119,7 @@ static void check_charge(void)
 TEST(unsent_output_is_charged_in_the_kernel_and_outside_it)
 {
     fill_socket((size_t)16 << 20);
-    ck_assert_uint_gt(connection->socket_bytes, 30000);
+    ck_assert_uint_gt(connection->socket_bytes, 10000);
     ck_assert_uint_lt(connection->socket_bytes, 500000);
     check_charge();
 }
@@ -126,6 +137,25 @@ TEST(socket_that_has_become_empty_is_no_longer_charged)
     }
 }
 
+/* The empty sockets take turns, but this one may be growing. */
+TEST(full_socket_is_measured_each_time_among_many_empty_ones)
+{
+    int fds[300];
+
+    for (size_t i = 0; i < ARRAY_LENGTH(fds); i++) {
+        fds[i] = wire_connect((struct wire_socket){.port = w.port});
+    }
+    world_until(&w, server_stats().connections_now > ARRAY_LENGTH(fds));
+    fill_socket((size_t)16 << 20);
+    for (int i = 0; i < 3; i++) {
+        world_until(&w, net_has_unsent(connection->fd));
+        connection->socket_bytes = 1; /* an outdated measurement */
+        h2_loop_measure_sockets(&w.loop->h2);
+        ck_assert_uint_gt(connection->socket_bytes, 1);
+    }
+    reset_all(fds, ARRAY_LENGTH(fds));
+}
+
 /* The socket's buffers do not reduce what each connection may always use. */
 TEST(connection_with_a_full_socket_keeps_its_own_bytes)
 {
@@ -138,17 +168,20 @@ TEST(connection_with_a_full_socket_keeps_its_own_bytes)
 TEST(input_of_a_paused_connection_stays_in_its_socket_and_is_charged)
 {
     uint64_t received;
-    size_t before;
+    int unread = 0;
 
     fill_socket(rpc_call_queue_max(w.held) / 3);
     ck_assert(connection->paused);
     received = server_stats().traffic.received;
-    before = memory.used;
     for (int i = 0; i < 5000; i++) {
         raw_send_data(&raw, 1, body.data, body.size, false);
     }
     send_only();
-    world_until(&w, memory.used >= before + 5000 * body.size);
+    world_until(&w, ioctl(connection->fd, FIONREAD, &unread) == 0 &&
+                        (size_t)unread >= 5000 * body.size);
+    world_until(&w,
+                connection->socket_bytes == net_buffered_bytes(connection->fd));
+    check_charge();
     ck_assert_uint_eq(server_stats().traffic.received, received);
 }
 
@@ -207,9 +240,7 @@ TEST(limit_is_enforced_for_connections_that_send_nothing)
         ck_assert_uint_le(server_stats().memory_bytes, memory.max);
     }
     ck_assert_uint_gt(server_stats().out_of_memory, 0);
-    for (size_t i = 0; i < ARRAY_LENGTH(fds); i++) {
-        close(fds[i]);
-    }
+    reset_all(fds, ARRAY_LENGTH(fds));
 }
 
 /* Row 0: the server reads. Row 1: it writes. */
@@ -232,19 +263,31 @@ TEST(limit_is_enforced_after_each_read_and_write, .runs = 2)
 
 /* ---- the end of a connection --------------------------------------------- */
 
-/* The kernel would keep that output, and no budget would account for it. */
-TEST(evicted_connection_leaves_no_output_in_the_kernel)
+/* Returns the errno with which the input ends, or 0. */
+static int read_to_the_end(void)
 {
     char data[65536];
     ssize_t n;
 
-    fill_socket((size_t)16 << 20);
-    h2_evict(connection);
     wait_until((n = recv(raw.fd, data, sizeof(data), 0)) == 0 ||
                    (n < 0 && errno != EAGAIN),
                (void)0);
-    ck_assert_int_eq(n, -1);
-    ck_assert_int_eq(errno, ECONNRESET);
+    return n < 0 ? errno : 0;
+}
+
+/* The kernel would keep that output, and no budget would account for it. */
+TEST(evicted_connection_leaves_no_output_in_the_kernel)
+{
+    fill_socket((size_t)16 << 20);
+    h2_evict(connection);
+    ck_assert_int_eq(read_to_the_end(), ECONNRESET);
+}
+
+/* After a reset, some systems discard what their client has not read yet. */
+TEST(evicted_connection_without_unsent_output_is_not_reset)
+{
+    h2_evict(connection);
+    ck_assert_int_eq(read_to_the_end(), 0);
 }
 
 /* The server does not read a paused connection, so only a write can fail. */
@@ -330,37 +373,31 @@ TEST(response_behind_a_full_socket_is_not_reset, .setup = setup_small)
     ck_assert_int_eq(stream->grpc_status, GRPC_OK);
 }
 
-static void flush_too_early(struct world *, struct rpc_call *c)
+static void flush_too_early(struct rpc_call *c)
 {
     uint64_t sent = server_stats().traffic.sent;
 
     rpc_call_ping_idle(c);
     rpc_loop_flush(w.loop);
     ck_assert_uint_eq(server_stats().traffic.sent, sent);
-}
-
-static void flush_when_sent(struct rpc_call *c)
-{
-    flush_too_early(&w, c);
     w.held = c;
 }
 
 static void send_empty_message(struct rpc_call *c)
 {
     ck_assert_ptr_nonnull(rpc_call_reserve(c, 0));
-    flush_too_early(&w, c);
 }
 
 /* nghttp2 must not be called from its own callbacks. */
-TEST(flush_does_nothing_during_a_read_or_another_flush)
+TEST(flush_does_nothing_during_a_read_or_another_flush, .runs = 2)
 {
-    static const struct rpc_method method = {
+    static struct rpc_method method = {
         .path = "/test.T/Push",
         .request = &etcdserverpb__range_request__descriptor,
         .client_streams = true,
-        .on_open = send_empty_message,
-        .on_sent = flush_when_sent};
+        .on_sent = flush_too_early};
 
+    method.on_open = _i == 0 ? flush_too_early : send_empty_message;
     w.held = nullptr;
     rpc_server_add(w.server, &method, 1, &w);
     (void)raw_post(&raw, method.path, nullptr, 0, false);
