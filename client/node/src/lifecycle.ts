@@ -1,0 +1,169 @@
+// The state of a client, its hold on the process, its log, and its listeners.
+//
+//     open --close()--> closing --no lock is held--> halted
+//       |                  |                           ^
+//       +------------------+-----------fail()----------+
+//
+// A closing client rejects new work, but still renews and revokes leases.
+
+import { setInterval, clearInterval } from "node:timers";
+import { now } from "./clock.ts";
+import { ClusterIdMismatch, NotApplied, messageOf } from "./errors.ts";
+import { Condition, TIMER_MAX_MS, nextTurn } from "./waiting.ts";
+
+const TIME_SLICE_MS = 5; // For how long the backlog of an iterator may keep the event loop.
+
+/** Receives a client's messages. `console` and the loggers of pino and winston all fit. */
+export interface Logger {
+  warn(message: string): unknown;
+  error(message: string): unknown;
+}
+
+/** Receives a new state. If it returns a promise, the client's next listener waits for that. */
+export type Listener = (state: boolean) => unknown;
+
+export class Lifecycle {
+  /** These functions are called after each change of the state. */
+  readonly onEnd = new Set<() => void>();
+  readonly #logger: Logger;
+  readonly #ended = new Condition();
+  readonly #keepAlive = setInterval(() => undefined, TIMER_MAX_MS).unref();
+  #state: "open" | "closing" | "halted" = "open";
+  #failure: NotApplied | undefined;
+  #references = 0;
+  #listeners: Promise<unknown> = Promise.resolve();
+  #yieldedAt = -Infinity;
+
+  constructor(logger: Logger) {
+    this.#logger = logger;
+  }
+
+  get isOpen(): boolean {
+    return this.#state === "open";
+  }
+
+  /** Whether the background loops run. */
+  get isRunning(): boolean {
+    return this.#state !== "halted";
+  }
+
+  /** The error that has halted the client, if it did not halt because it was closed. */
+  get failure(): NotApplied | undefined {
+    return this.#failure;
+  }
+
+  /** Returns a new error that says why the client is not open. */
+  endError(): NotApplied {
+    const kind = this.#failure instanceof ClusterIdMismatch ? ClusterIdMismatch : NotApplied;
+    return new kind(this.#failure?.message ?? "the client is closed");
+  }
+
+  checkOpen(): void {
+    if (!this.isOpen) throw this.endError();
+  }
+
+  close(): void {
+    if (this.isOpen) this.#enter("closing");
+  }
+
+  halt(): void {
+    if (this.isRunning) this.#enter("halted");
+    clearInterval(this.#references === 0 ? this.#keepAlive : undefined);
+  }
+
+  /** Halts the client because of an error from which it cannot recover. */
+  fail(kind: typeof NotApplied, reason: string): void {
+    if (!this.isRunning) return;
+    this.#failure = new kind(`${reason}; the client has stopped, so restart the program`);
+    this.log("error", this.#failure.message);
+    this.halt();
+  }
+
+  /** Lets `work` run in the background. If it crashes, the whole client fails. */
+  spawn(name: string, work: Promise<unknown>): void {
+    work.catch((error: unknown) => this.fail(NotApplied, `${name} crashed: ${traceOf(error)}`));
+  }
+
+  /** Keeps the process alive until `unref()`. The client's sockets and timers never do. */
+  ref(): void {
+    if (this.#references++ === 0) this.#keepAlive.ref();
+  }
+
+  unref(): void {
+    if (--this.#references > 0) return;
+    this.#keepAlive.unref();
+    if (!this.isRunning) clearInterval(this.#keepAlive);
+  }
+
+  get isReferenced(): boolean {
+    return this.#references > 0;
+  }
+
+  /** Keeps the process alive while the program waits for `work`. */
+  async awaiting<T>(work: Promise<T>): Promise<T> {
+    this.ref();
+    try {
+      return await work;
+    } finally {
+      this.unref();
+    }
+  }
+
+  /** Sleeps, but returns early if the state changes. */
+  async sleep(ms: number, signal?: AbortSignal): Promise<void> {
+    if (this.isRunning) await this.#ended.wait(ms, signal);
+  }
+
+  /** Returns a promise if a backlog must now let renewals and other work run. */
+  takeTurns(): Promise<void> | undefined {
+    if (now() < this.#yieldedAt + TIME_SLICE_MS) return undefined;
+    return nextTurn().then(() => void (this.#yieldedAt = now()));
+  }
+
+  log(level: keyof Logger, message: string): void {
+    try {
+      this.#logger[level](`pawl: ${message}`);
+    } catch {
+      // A broken logger must not stop the renewal of leases.
+    }
+  }
+
+  /** Calls a listener once all earlier calls of the client's listeners have finished. */
+  callListener(listener: Listener, state: boolean): void {
+    this.#listeners = this.#listeners
+      .then(() => listener(state))
+      .catch((error: unknown) => this.log("error", `a listener failed: ${traceOf(error)}`));
+  }
+
+  #enter(state: "closing" | "halted"): void {
+    this.#state = state;
+    this.#ended.notifyAll();
+    for (const notify of this.onEnd) notify();
+  }
+}
+
+export function traceOf(error: unknown): string {
+  return (error instanceof Error && error.stack) || messageOf(error);
+}
+
+/** A boolean with listeners. It is true at first. */
+export class Flag {
+  readonly #life: Lifecycle;
+  readonly #listeners: Listener[] = [];
+  #state = true;
+
+  constructor(life: Lifecycle) {
+    this.#life = life;
+  }
+
+  listen(listener: Listener): void {
+    this.#listeners.push(listener);
+    if (!this.#state) this.#life.callListener(listener, false);
+  }
+
+  set(state: boolean): void {
+    if (state === this.#state) return;
+    this.#state = state;
+    for (const listener of this.#listeners) this.#life.callListener(listener, state);
+  }
+}
