@@ -14,6 +14,7 @@ PROGRAMS = {
     "c": "c/driver",
     "go": "go/driver",
     "java": "java/driver",
+    "node": "node/driver",
     "python": "python/driver",
     "asyncio": "python/driver-asyncio",
     "uvloop": "python/driver-uvloop",

@@ -83,6 +83,8 @@ class Impostor:
 
 def as_ca_of_the_system(name, file):
     """The variables with which the runtime of that driver trusts the CA by default."""
+    if name == "node":
+        return {"NODE_EXTRA_CA_CERTS": file}
     if name != "java":
         return {"SSL_CERT_FILE": file}
     store, option = file.with_suffix(".p12"), "-Djavax.net.ssl.trustStore"

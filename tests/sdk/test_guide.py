@@ -7,12 +7,16 @@ import pytest
 from cluster import WAIT_TIMEOUT_S, TOP, clean_environment, example, until
 from driver import DIRECTORY, NAMES
 
-LINES_MAX = {"python": 6, "go": 15, "java": 15}  # without imports and empty lines
+LINES_MAX = {"python": 6, "go": 15, "java": 15, "node": 6}  # without imports and empty lines
 
 
 def command_for(language, text, directory):
-    source = directory / {"python": "job.py", "go": "job.go", "java": "Report.java"}[language]
+    names = {"python": "job.py", "go": "job.go", "java": "Report.java", "node": "job.mts"}
+    source = directory / names[language]
     source.write_text(text)
+    if language == "node":
+        (directory / "node_modules").symlink_to(DIRECTORY / "node/node_modules")
+        return ["node", source]
     if language == "python":
         return [DIRECTORY / "python/venv/bin/python", source]
     if language == "java":
@@ -35,7 +39,7 @@ def test_program_of_readme_writes_once_and_ends(language, cluster, tmp_path):
 
 @pytest.mark.parametrize("language", [name for name in NAMES if name in LINES_MAX])
 def test_job_of_the_guide_writes_until_its_lock_is_broken(language, cluster, stack, tmp_path):
-    text = example("docs/develop/locks.md", language)
+    text = example("docs/develop/locks.md", "ts" if language == "node" else language)
     code = re.sub(r"(?ms)^import \(.*?^\)|^(import|package) [^\n]*", "", text)
     assert len([line for line in code.split("\n") if line]) <= LINES_MAX[language]
     cluster.ctl("guard", "add", "reports/", "report")

@@ -1,4 +1,4 @@
-"""No setting of the process makes the C, Go or Java library send anything to an impostor.
+"""No setting of the process makes a library other than Python's send anything to an impostor.
 
 See "Process-wide settings" in docs/deploy/tls.md. The genuine server shows that each setup works.
 """
@@ -24,6 +24,7 @@ MOUNT_HOSTS = 'mount --bind "$0" /etc/hosts && exec "$@"'
 FILES = {
     "openssl.cnf": """
         openssl_conf = init
+        nodejs_conf = init
         [init]
         ssl_conf = ssl
         [ssl]
@@ -31,6 +32,14 @@ FILES = {
         [lax]
         CipherString = ALL:@SECLEVEL=0
         VerifyCAFile = {foreign}/root.crt
+    """,
+    # Programs and packages do these things to accept any certificate.
+    "patch.cjs": """
+        const tls = require("node:tls");
+        const connect = tls.connect;
+        tls.connect = (options) => connect({{ ...options, rejectUnauthorized: false }});
+        tls.checkServerIdentity = () => undefined;
+        require("node:https").globalAgent.options.rejectUnauthorized = false;
     """,
     "java.security": "jdk.tls.disabledAlgorithms=\njdk.certpath.disabledAlgorithms=\n",
 }
@@ -46,17 +55,23 @@ class Setup:
 
 
 SETUPS = {
-    "ca_file": Setup("c go java"),
-    "host_name": Setup("c go java", route="name"),
-    "client_certificate": Setup("c go java", files=("CACERT", "CERT", "KEY")),
-    "system_cas": Setup("c go java", files=()),
+    "ca_file": Setup("c go java node"),
+    "host_name": Setup("c go java node", route="name"),
+    "client_certificate": Setup("c go java node", files=("CACERT", "CERT", "KEY")),
+    "system_cas": Setup("c go java node", files=()),
     "unix_socket": Setup("c go", route="socket"),
     "https_proxy": Setup("go", route="tunnel"),
     "foreign_system_cas": Setup(
         "c go", {"SSL_CERT_FILE": "{foreign}/root.crt", "SSL_CERT_DIR": "{foreign}"}
     ),
-    "openssl_conf": Setup("c", {"OPENSSL_CONF": "{genuine}/openssl.cnf"}),
+    "openssl_conf": Setup("c node", {"OPENSSL_CONF": "{genuine}/openssl.cnf"}),
     "godebug": Setup("go", {"GODEBUG": "x509ignoreCN=0,tlssha1=1"}),
+    "reject_unauthorized": Setup("node", {"NODE_TLS_REJECT_UNAUTHORIZED": "0"}),
+    "foreign_extra_cas": Setup("node", {"NODE_EXTRA_CA_CERTS": "{foreign}/root.crt"}),
+    "cipher_list": Setup(
+        "node", {"NODE_OPTIONS": "--tls-min-v1.0 --tls-cipher-list=ALL:aNULL:@SECLEVEL=0"}
+    ),
+    "patched_tls": Setup("node", {"NODE_OPTIONS": "--require={genuine}/patch.cjs"}),
     "default_context": Setup("java", java_options="-Ddriver.defaults=context", files=()),
     "default_algorithm": Setup("java", java_options="-Ddriver.defaults=algorithm"),
     "default_algorithm_and_system_cas": Setup(

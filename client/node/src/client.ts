@@ -159,7 +159,7 @@ export class Client extends Writer implements AsyncDisposable {
 
   /** Opens a view of the keys that begin with `prefix`. The signal cancels only the first read. */
   async view(prefix: Data, options?: CallOptions): Promise<View> {
-    return View.open(this.#engine, prefixRange(prefix), signalOf(options));
+    return View.open(this.#engine, prefix, signalOf(options));
   }
 
   /**

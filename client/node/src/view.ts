@@ -5,7 +5,7 @@ import { PawlError } from "./errors.ts";
 import { Mirror } from "./mirror.ts";
 import { checkBigint, signalOf, type CallOptions } from "./options.ts";
 import type { Snapshot } from "./snapshot.ts";
-import type { KeyRange } from "./values.ts";
+import { prefixRange, quote, type Data, type KeyRange } from "./values.ts";
 import { Condition } from "./waiting.ts";
 
 /**
@@ -28,12 +28,10 @@ export class View implements AsyncIterable<Snapshot>, AsyncDisposable {
   }
 
   /** @internal */
-  static async open(
-    engine: Engine,
-    keys: KeyRange,
+  static async open(engine: Engine, prefix: Data,
     signal: AbortSignal | undefined,
   ): Promise<View> {
-    const view = new View(engine, keys);
+    const view = new View(engine, prefixRange(prefix));
     try {
       await view.#mirror.read(signal);
       engine.life.checkOpen();
@@ -42,7 +40,7 @@ export class View implements AsyncIterable<Snapshot>, AsyncDisposable {
       throw error;
     }
     engine.life.onEnd.add(view.#onClientEnd);
-    engine.life.spawn("a view", view.#follow());
+    engine.life.spawn("a view", view.#follow(prefix));
     return view;
   }
 
@@ -72,17 +70,16 @@ export class View implements AsyncIterable<Snapshot>, AsyncDisposable {
 
   /**
    * Returns a snapshot whose revision is above `after` as soon as there is one, or undefined if the
-   * view is closed first. If the view fails first, this rejects with `error`.
+   * view is closed first. If the view has failed, this rejects with `error`.
    */
   async wait(after: bigint, options?: CallOptions): Promise<Snapshot | undefined> {
     checkBigint("after", after);
     const signal = signalOf(options);
-    while (this.snapshot.revision <= after) {
-      if (this.#error) throw this.#error;
-      if (this.#ended.signal.aborted) return undefined;
+    while (this.snapshot.revision <= after && !this.#ended.signal.aborted) {
       await this.#changed.wait(Infinity, signal);
     }
-    return this.snapshot;
+    if (this.#error) throw this.#error;
+    return this.snapshot.revision > after ? this.snapshot : undefined;
   }
 
   /** Stops updating the view. */
@@ -92,7 +89,7 @@ export class View implements AsyncIterable<Snapshot>, AsyncDisposable {
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<Snapshot, void> {
-    let snapshot: Snapshot | undefined = this.snapshot;
+    let snapshot = await this.wait(-1n);
     for (; snapshot; snapshot = await this.wait(snapshot.revision)) yield snapshot;
   }
 
@@ -100,7 +97,7 @@ export class View implements AsyncIterable<Snapshot>, AsyncDisposable {
     return this.close();
   }
 
-  async #follow(): Promise<void> {
+  async #follow(prefix: Data): Promise<void> {
     try {
       for (;;) {
         await this.#mirror.advance();
@@ -109,6 +106,8 @@ export class View implements AsyncIterable<Snapshot>, AsyncDisposable {
     } catch (error) {
       if (this.#ended.signal.aborted) return;
       if (!(error instanceof PawlError)) throw error;
+      const text = `the view of ${quote(prefix)} has stopped after a permanent error`;
+      this.#engine.life.log("error", `${text}: ${error.message}`);
       this.#end(error);
     }
   }

@@ -41,8 +41,8 @@ sys.path.insert(0, str(TOP / "tests/sdk"))
 import cluster as clusters  # noqa: E402
 
 PREFIX = "/registry/größen/東京/production/payments/settlement-workers/instance-"
-LIBRARIES = "python asyncio go java c"
-VIEWS = "python asyncio go java"
+LIBRARIES = "python asyncio go java node c"
+VIEWS = "python asyncio go java node"
 ANY = f"{LIBRARIES} json"
 LOCK_PHASES = ("take", "keep", "release")
 KEEP_S = 7  # It spans two renewals of a lock with the default TTL.
@@ -126,6 +126,7 @@ CLIENTS = {
     "asyncio": (("python", "pawl.aio"), ("python", "aetcd")),
     "go": (("go", "pawl"), ("go", "clientv3")),
     "java": (("java", "pawl"), ("java", "jetcd")),
+    "node": (("node", "pawl"), ("node", "etcd3")),
     "c": (("c", "pawl"), ("go", "clientv3")),
     "json": (("python", "http"), ("python", "http")),
 }

@@ -92,6 +92,7 @@ const commands: Record<string, (...words: string[]) => Word[] | Promise<Word[]>>
   "fenced-put": (key, value) => lock.put(key, value).then(() => []),
   "fenced-increment": async (key) => [await lock.update(key, addOne)],
   unlock: () => release(lock).then(() => []),
+  close: () => inBackground(() => client.close().then(() => say("event closed"))),
   resign: () => resign().then(() => []),
   proclaim: (value) => leadership.proclaim(value).then(() => []),
   update: (value) => registration.update(value).then(() => []),
@@ -248,4 +249,4 @@ for await (const line of createInterface({ input: process.stdin })) {
   }
 }
 isClosing = true;
-await Promise.all([...Array.from(held, release), client.close()]);
+await Promise.all([client.close(), ...Array.from(held, release)]);
