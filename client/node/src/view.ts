@@ -28,9 +28,7 @@ export class View implements AsyncIterable<Snapshot>, AsyncDisposable {
   }
 
   /** @internal */
-  static async open(engine: Engine, prefix: Data,
-    signal: AbortSignal | undefined,
-  ): Promise<View> {
+  static async open(engine: Engine, prefix: Data, signal: AbortSignal | undefined): Promise<View> {
     const view = new View(engine, prefixRange(prefix));
     try {
       await view.#mirror.read(signal);
