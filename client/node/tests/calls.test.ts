@@ -5,7 +5,14 @@ import { getEventListeners, once } from "node:events";
 import { createServer, type AddressInfo } from "node:net";
 import { test } from "node:test";
 import { inspect } from "node:util";
-import { KeyValue, MaybeApplied, NotApplied, ResultLost, Unavailable, connect } from "../src/index.ts";
+import {
+  KeyValue,
+  MaybeApplied,
+  NotApplied,
+  ResultLost,
+  Unavailable,
+  connect,
+} from "../src/index.ts";
 import { SortedKeys } from "../src/snapshot.ts";
 import { keyToBytes, keyToString } from "../src/values.ts";
 import { PATIENT, base64, setUp, until } from "./setup.ts";
@@ -34,11 +41,19 @@ test("a value is only its own part of a larger buffer", async (t) => {
 
 test("sorted keys agree with a map, and earlier versions do not change", () => {
   const model = new Map<string, KeyValue>();
-  const fields = { value: Buffer.of(), createRevision: 1n, modRevision: 1n, version: 1n, lease: 0n };
+  const fields = {
+    value: Buffer.of(),
+    createRevision: 1n,
+    modRevision: 1n,
+    version: 1n,
+    lease: 0n,
+  };
   const versions: [SortedKeys, string[]][] = [];
   let keys = SortedKeys.of([]);
   for (let step = 0; step < 9000; step++) {
-    const key = keyToString(Buffer.of(((step * 7919) % 3000) >> 4, (((step * 7919) % 3000) & 15) * 16));
+    const key = keyToString(
+      Buffer.of(((step * 7919) % 3000) >> 4, (((step * 7919) % 3000) & 15) * 16),
+    );
     const kv = step >= 6000 || step % 7 === 0 ? undefined : new KeyValue({ key, ...fields });
     if (kv) model.set(key, kv);
     else model.delete(key);
@@ -48,13 +63,18 @@ test("sorted keys agree with a map, and earlier versions do not change", () => {
   }
   for (const [version, names] of versions) {
     names.sort((a, b) => Buffer.compare(keyToBytes(a), keyToBytes(b)));
-    assert.deepEqual(version.chunks.flat().map((kv) => kv.key), names);
+    assert.deepEqual(
+      version.chunks.flat().map((kv) => kv.key),
+      names,
+    );
   }
 });
 
 test("pages have one revision, and a history has all changes", async (t) => {
   const { client } = await setUp(t);
-  await client.txn({ then: Array.from({ length: 100 }, (_, i) => ({ put: `k/${i}`, value: "old" })) });
+  await client.txn({
+    then: Array.from({ length: 100 }, (_, i) => ({ put: `k/${i}`, value: "old" })),
+  });
   const values = [];
   for await (const page of client.getPages("k/")) {
     values.push(...page.values().map((kv) => kv.text));
@@ -70,7 +90,9 @@ test("pages have one revision, and a history has all changes", async (t) => {
 test("concurrent updates lose no increment, and keep the lease", async (t) => {
   const { client } = await setUp(t);
   await client.put("n", "0", { ttlMs: 600_000 });
-  await Promise.all(Array.from({ length: 12 }, () => client.update("n", (old) => String(Number(old!.text) + 1))));
+  await Promise.all(
+    Array.from({ length: 12 }, () => client.update("n", (old) => String(Number(old!.text) + 1))),
+  );
   const counter = await client.get("n");
   assert.ok(counter?.text === "12" && counter.lease !== 0n);
 });
@@ -79,7 +101,10 @@ test("a transaction gives the results of the branch that was executed", async (t
   const { client } = await setUp(t);
   const revision = await client.put("k", "b");
   const { succeeded, results } = await client.txn({
-    compare: [["k", "value", ">", "a"], ["k", "modRevision", "<", revision]],
+    compare: [
+      ["k", "value", ">", "a"],
+      ["k", "modRevision", "<", revision],
+    ],
     otherwise: [{ get: "k" }, { get: "none" }, { delete: "none" }, { put: "p", value: "" }],
   });
   assert.deepEqual([succeeded, results], [false, [await client.get("k"), undefined, 0, undefined]]);
@@ -171,7 +196,9 @@ test("an abort ends calls that are sent or queued, and leaves no listener", asyn
   await client.withLock("job", (lock) => lock.put("k", "v", { signal }), { signal });
   assert.equal(getEventListeners(signal, "abort").length, 0);
   proxy.hold("range");
-  const reads = Array.from({ length: 30 }, () => assert.rejects(client.get("k", { signal }), { name: "AbortError" }));
+  const reads = Array.from({ length: 30 }, () =>
+    assert.rejects(client.get("k", { signal }), { name: "AbortError" }),
+  );
   await until(() => proxy.count("range") >= 8);
   stop.abort();
   await Promise.all(reads);
@@ -183,11 +210,15 @@ test("an abort ends calls that are sent or queued, and leaves no listener", asyn
 test("a request that is too large is rejected, and the next call works", async (t) => {
   const { server } = await setUp(t);
   await using client = await server.connect({ timeoutMs: 30_000 });
-  for (const size of [2e6, 30e6]) await assert.rejects(client.put("k", Buffer.alloc(size)), NotApplied);
+  for (const size of [2e6, 30e6])
+    await assert.rejects(client.put("k", Buffer.alloc(size)), NotApplied);
   assert.equal(await client.get("k"), undefined);
 });
 
-const GOOD = JSON.stringify({ header: {}, kvs: [{ key: base64("k"), value: base64("v".repeat(3e6)), mod_revision: "1" }] });
+const GOOD = JSON.stringify({
+  header: {},
+  kvs: [{ key: base64("k"), value: base64("v".repeat(3e6)), mod_revision: "1" }],
+});
 const HEAD = `HTTP/1.1 200 OK\r\nContent-Length: ${GOOD.length}\r\n\r\n`;
 const RESPONSES: [name: string, response: string, isValid: boolean][] = [
   ["a large response before a close", HEAD + GOOD, true],

@@ -296,7 +296,10 @@ test("withLock returns the result, and keeps an error of the work", async (t) =>
     throw new SyntaxError("of the work");
   };
   await assert.rejects(client.withLock("job", work), SyntaxError);
-  await assert.rejects(client.withLock("job", (l) => l.put("k", ""), { shared: true }), Fenced);
+  await assert.rejects(
+    client.withLock("job", (l) => l.put("k", ""), { shared: true }),
+    Fenced,
+  );
   assert.deepEqual(await client.queue("job"), []);
 });
 
@@ -314,8 +317,18 @@ for (const [name, end] of Object.entries(ENDINGS)) {
       await until(() => !lock.isHeld);
       await end(lock);
     };
-    await assert.rejects(client.withLock("job", after(() => other.deletePrefix("job/"))), LockLost);
-    const aborted = client.withLock("job", after(() => stop.abort()), { signal: stop.signal });
+    await assert.rejects(
+      client.withLock(
+        "job",
+        after(() => other.deletePrefix("job/")),
+      ),
+      LockLost,
+    );
+    const aborted = client.withLock(
+      "job",
+      after(() => stop.abort()),
+      { signal: stop.signal },
+    );
     await assert.rejects(aborted, (error) => error === stop.signal.reason);
     assert.deepEqual(await client.queue("job"), []);
   });

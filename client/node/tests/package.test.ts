@@ -3,7 +3,15 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { cpSync, mkdtempSync, readFileSync, readdirSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import {
+  cpSync,
+  mkdtempSync,
+  readFileSync,
+  readdirSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
@@ -68,7 +76,10 @@ test("the examples have correct types with the installed declarations", async ()
     writeFileSync(`${cwd}/example-${i}.mts`, example);
     return `example-${i}.mts`;
   });
-  writeFileSync(`${cwd}/required.cts`, 'import pawl = require("pawl-client"); void pawl.connect();');
+  writeFileSync(
+    `${cwd}/required.cts`,
+    'import pawl = require("pawl-client"); void pawl.connect();',
+  );
   symlinkSync(`${top}/node_modules/@types`, `${cwd}/node_modules/@types`);
   const flags = "--noEmit --strict --module nodenext --target es2022".split(" ");
   await run(`${top}/node_modules/.bin/tsc`, [...flags, ...files, "required.cts"], { cwd });
@@ -151,7 +162,14 @@ test("calls, locks, views and reconnects leave nothing in memory", async (t) => 
       return [Lock, Hold, Lease, Ticket, Watch, Link].map((kind) => queryObjects(kind));
     }
     console.log(Math.max(...(await measure(${rounds}))));`;
-  const imports = ["Lock lock", "Hold hold", "Lease renewer", "Ticket subscription", "Watch watch", "Link link"].map((pair) => {
+  const imports = [
+    "Lock lock",
+    "Hold hold",
+    "Lease renewer",
+    "Ticket subscription",
+    "Watch watch",
+    "Link link",
+  ].map((pair) => {
     const [kind, module] = pair.split(" ");
     return `import { ${kind!} } from "./node_modules/pawl-client/dist/${module!}.js";`;
   });

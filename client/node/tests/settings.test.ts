@@ -27,17 +27,29 @@ test("endpoints come from the options, pawlctl's variables or etcdctl's", () => 
     [{ ETCDCTL_ENDPOINTS: "a" }, {}, "http://a:2379"],
     [{ PAWLCTL_ENDPOINTS: "a:1, [::1]:2/\r" }, {}, "http://a:1 http://[::1]:2"],
     [{ PAWLCTL_ENDPOINTS: "a", ETCDCTL_ENDPOINTS: "b" }, { endpoints: ["c"] }, "http://c:2379"],
-    [{ PAWLCTL_INSECURE_TRANSPORT: "false" }, { endpoints: "a,http://b" }, "https://a:2379 http://b:2379"],
+    [
+      { PAWLCTL_INSECURE_TRANSPORT: "false" },
+      { endpoints: "a,http://b" },
+      "https://a:2379 http://b:2379",
+    ],
     [{}, { endpoints: "unix:///run/a@b" }, "unix:///run/a@b"],
   ];
   for (const [variables, options, urls] of rows) {
-    assert.equal(resolveWith(variables, options).endpoints.map(({ url }) => url).join(" "), urls);
+    assert.equal(
+      resolveWith(variables, options)
+        .endpoints.map(({ url }) => url)
+        .join(" "),
+      urls,
+    );
   }
 });
 
 test("a password may follow the user, unless it is an option", () => {
   assert.deepEqual(resolveWith({ PAWLCTL_USER: "a:b:c" }).login, { name: "a", password: "b:c" });
-  assert.deepEqual(resolveWith({}, { user: "a:b", password: "c" }).login, { name: "a:b", password: "c" });
+  assert.deepEqual(resolveWith({}, { user: "a:b", password: "c" }).login, {
+    name: "a:b",
+    password: "c",
+  });
   assert.equal(resolveWith({ PAWLCTL_USER: "a:b" }, { user: "" }).login, undefined);
 });
 
@@ -61,7 +73,8 @@ test("an invalid setting is named, and no secret is quoted", (t) => {
     [{}, "a:2379" as ConnectOptions, /must be an object/],
   ];
   for (const [variables, options, message] of rows) {
-    const isExpected = (error: Error) => message.test(error.message) && !error.message.includes("secret");
+    const isExpected = (error: Error) =>
+      message.test(error.message) && !error.message.includes("secret");
     assert.throws(() => resolveWith(variables, options), isExpected, String(message));
   }
 });
@@ -70,7 +83,8 @@ test("a login works with authentication off and on, and a wrong one is not repea
   const { client, server, proxy, ctl } = await setUp(t, { user: "root", password: "wrong" });
   await using root = await server.connect({ user: "root:größe" });
   await root.put("k", "v");
-  for (const line of ["user add root:größe", "user grant-role root root", "auth enable"]) await ctl(line);
+  for (const line of ["user add root:größe", "user grant-role root root", "auth enable"])
+    await ctl(line);
   assert.equal((await root.get("k"))?.text, "v");
   await Promise.all(Array.from({ length: 20 }, () => assert.rejects(client.get("k"), Denied)));
   assert.ok(proxy.count("authenticate") < 10);

@@ -62,7 +62,12 @@ export class Exchange {
   readonly response: http.ServerResponse;
   readonly #target: string;
 
-  constructor(request: http.IncomingMessage, body: string, response: http.ServerResponse, target: string) {
+  constructor(
+    request: http.IncomingMessage,
+    body: string,
+    response: http.ServerResponse,
+    target: string,
+  ) {
     this.name = request.url!.split("/").at(-1)!;
     this.request = request;
     this.body = body;
@@ -77,11 +82,15 @@ export class Exchange {
   /** Passes the request on. With `dropsResponse`, the client's connection then breaks. */
   forward(dropsResponse = false): void {
     const { method, headers, url } = this.request;
-    const upstream = http.request(this.#target + url!, { method, headers, agent: false }, (reply) => {
-      reply.on("error", () => this.response.destroy());
-      if (dropsResponse) this.response.destroy();
-      else reply.pipe(this.response.writeHead(reply.statusCode!, reply.headers));
-    });
+    const upstream = http.request(
+      this.#target + url!,
+      { method, headers, agent: false },
+      (reply) => {
+        reply.on("error", () => this.response.destroy());
+        if (dropsResponse) this.response.destroy();
+        else reply.pipe(this.response.writeHead(reply.statusCode!, reply.headers));
+      },
+    );
     upstream.on("error", () => this.response.destroy()).end(this.body);
     this.response.on("close", () => upstream.destroy());
   }
@@ -153,7 +162,8 @@ export async function setUp(t: TestContext, options: ConnectOptions = {}) {
   const logger = { warn: logs.push.bind(logs), error: logs.push.bind(logs) };
   const client = await server.connect({ endpoints, logger, timeoutMs: 30_000, ...options });
   const other = await server.connect({ timeoutMs: 30_000 });
-  const ctl = (line: string) => run(process.env.PAWLCTL!, [`--endpoints=${server.endpoint}`, ...line.split(" ")]);
+  const ctl = (line: string) =>
+    run(process.env.PAWLCTL!, [`--endpoints=${server.endpoint}`, ...line.split(" ")]);
   t.after(async () => {
     await Promise.all([client.close(), other.close()]);
     proxy.server.close().closeAllConnections();

@@ -32,7 +32,10 @@ test("an aborted wait rejects with the reason, and has left the queue", async (t
   await until(async () => (await other.queue("job")).length === 2);
   stop.abort("enough");
   await assert.rejects(waiter, (reason) => reason === "enough");
-  assert.deepEqual((await other.queue("job")).map((key) => key.token), [holder.token]);
+  assert.deepEqual(
+    (await other.queue("job")).map((key) => key.token),
+    [holder.token],
+  );
 });
 
 test("the signal of a request has no effect after the grant", async (t) => {
@@ -49,7 +52,10 @@ test("close ends a wait, and returns when the key is gone", async (t) => {
   const waiter = assert.rejects(client.lock("job", LONG), NotApplied);
   await until(async () => (await other.queue("job")).length === 2);
   await client.close();
-  assert.deepEqual((await other.queue("job")).map((key) => key.token), [holder.token]);
+  assert.deepEqual(
+    (await other.queue("job")).map((key) => key.token),
+    [holder.token],
+  );
   await waiter;
 });
 
@@ -78,7 +84,10 @@ test("an old grant is trusted only after a renewal, even past the timeout", asyn
   await (await waiter).release();
 });
 
-for (const [name, ended] of [["grant", false], ["deletion", true]] as const) {
+for (const [name, ended] of [
+  ["grant", false],
+  ["deletion", true],
+] as const) {
   test(`the report of a ${name} counts, although it overtakes the response`, async (t) => {
     const { client, proxy } = await setUp(t);
     proxy.hold("subscribe");
@@ -87,7 +96,13 @@ for (const [name, ended] of [["grant", false], ["deletion", true]] as const) {
     proxy.hold("acquire");
     const waiter = client.lock("job", LONG);
     const acquire = await proxy.next("acquire");
-    const report = { lease: acquire.fields.lease, token: "7", holds: true, holder_token: "7", ended };
+    const report = {
+      lease: acquire.fields.lease,
+      token: "7",
+      holds: true,
+      holder_token: "7",
+      ended,
+    };
     stream.send({ reports: [report], listed_revision: "1" });
     await staysPending(waiter);
     acquire.answer(ended ? ACQUIRED : WAITING);
@@ -131,7 +146,10 @@ for (const token of ["7", "8"]) {
   });
 }
 
-for (const [name, grants] of [["LEASE_NOT_FOUND", 2], ["NO_SPACE", 1]] as const) {
+for (const [name, grants] of [
+  ["LEASE_NOT_FOUND", 2],
+  ["NO_SPACE", 1],
+] as const) {
   test(`a waiter goes on after ${name}`, async (t) => {
     const { client, proxy } = await setUp(t);
     proxy.hold("acquire");
@@ -185,13 +203,18 @@ test("a leader that is asked to stop resigns when its work has ended", async (t)
     hasLed = leader?.createRevision === lock.token;
   };
   let hasLed = false;
-  await assert.rejects(client.lead("db", "a", work, { signal: stop.signal }), { name: "AbortError" });
+  await assert.rejects(client.lead("db", "a", work, { signal: stop.signal }), {
+    name: "AbortError",
+  });
   assert.ok(hasLed);
   assert.equal(await other.leader("db"), undefined);
 });
 
 test("an error of the leader's work ends lead", async (t) => {
   const { client } = await setUp(t);
-  await assert.rejects(client.lead("db", "a", (lock) => lock.proclaim("pawl-lock: x")), RangeError);
+  await assert.rejects(
+    client.lead("db", "a", (lock) => lock.proclaim("pawl-lock: x")),
+    RangeError,
+  );
   assert.equal(await client.leader("db"), undefined);
 });

@@ -6,7 +6,8 @@ import { Compacted, Denied, NotApplied } from "../src/index.ts";
 import { LONG, base64, setUp, skipTime, staysPending, until, type Exchange } from "./setup.ts";
 
 function requestOf(stream: Exchange): { watch_id: number; start_revision: string } {
-  return (JSON.parse(stream.body) as { create_request: ReturnType<typeof requestOf> }).create_request;
+  return (JSON.parse(stream.body) as { create_request: ReturnType<typeof requestOf> })
+    .create_request;
 }
 
 function eventsFor(stream: Exchange, revision: number, value = "v"): object {
@@ -23,7 +24,13 @@ async function take<T>(iterator: AsyncIterator<T, void>): Promise<T> {
 test("changes arrive once and in order, from after the given revision", async (t) => {
   const { client, other, proxy } = await setUp(t);
   const after = await other.put("k/a", "early");
-  await other.txn({ then: [{ put: "k/a", value: "" }, { put: "k/b", value: "2" }, { put: "k0", value: "" }] });
+  await other.txn({
+    then: [
+      { put: "k/a", value: "" },
+      { put: "k/b", value: "2" },
+      { put: "k0", value: "" },
+    ],
+  });
   const changes = client.changes("k/", after);
   const seen = [await take(changes), await take(changes)];
   proxy.server.closeAllConnections();
@@ -31,7 +38,11 @@ test("changes arrive once and in order, from after the given revision", async (t
   seen.push(await take(changes));
   assert.deepEqual(
     seen.map(({ key, revision, text }) => [key, revision - after, text]),
-    [["k/a", 1n, ""], ["k/b", 1n, "2"], ["k/a", 2n, undefined]],
+    [
+      ["k/a", 1n, ""],
+      ["k/b", 1n, "2"],
+      ["k/a", 2n, undefined],
+    ],
   );
   await changes.return();
 });
@@ -81,7 +92,8 @@ test("a message that is split at each byte is delivered whole", async (t) => {
   proxy.hold("watch");
   await using view = await client.view("k");
   const stream = await proxy.next("watch");
-  const line = (n: number) => JSON.stringify({ result: { header: {}, ...eventsFor(stream, n, `v${n}`) } });
+  const line = (n: number) =>
+    JSON.stringify({ result: { header: {}, ...eventsFor(stream, n, `v${n}`) } });
   for (const character of `${line(5)}\n${line(6)}\n`) stream.response.write(character);
   assert.equal((await view.wait(5n))?.text("k"), "v6");
 });
@@ -186,7 +198,12 @@ test("close ends the loop over a view, and fails the other loops", async (t) => 
 for (const ending of ["abort", "close"]) {
   test(`a loop with a backlog ends at once after ${ending}`, async (t) => {
     const { client, other } = await setUp(t);
-    await other.txn({ then: [{ put: "a", value: "" }, { put: "b", value: "" }] });
+    await other.txn({
+      then: [
+        { put: "a", value: "" },
+        { put: "b", value: "" },
+      ],
+    });
     const stop = new AbortController();
     const changes = client.changes("", 0n, { signal: stop.signal });
     await take(changes);
@@ -201,12 +218,20 @@ test("a signal ends the wait for a change", async (t) => {
   await using view = await client.view("k");
   const timeout = { name: "TimeoutError" };
   await assert.rejects(view.wait(9n, { signal: AbortSignal.timeout(50) }), timeout);
-  await assert.rejects(take(client.changes("k", 0n, { signal: AbortSignal.timeout(200) })), timeout);
+  await assert.rejects(
+    take(client.changes("k", 0n, { signal: AbortSignal.timeout(200) })),
+    timeout,
+  );
 });
 
 test("timers run during a long backlog", async (t) => {
   const { client, other } = await setUp(t);
-  await other.txn({ then: [{ put: "a", value: "" }, { put: "b", value: "" }] });
+  await other.txn({
+    then: [
+      { put: "a", value: "" },
+      { put: "b", value: "" },
+    ],
+  });
   const changes = client.changes("", 0n);
   await take(changes);
   let hasRun = false;
