@@ -446,10 +446,10 @@ check-etcd-e2e: ## run etcd's own end-to-end tests with pawld (ten minutes, need
 	@scripts/deps --etcd
 	@tests/etcd/e2e/run $(or $(IS_CONTROL),$(B)/pawld) '$(MATCH)'
 
-check-sdk-quick: $(PROGRAMS) ## lint and unit-test the Python, Go and Java libraries; LANGUAGES="go java" selects some
+check-sdk-quick: $(PROGRAMS) ## lint and unit-test the Python, Go, Java and Node.js libraries; LANGUAGES="go java" selects some
 	@B=$(B) tests/sdk/run quick
 
-check-sdk: $(PROGRAMS) $(PAWL_SO) ## run all four client libraries through the same fault scenarios, and check their mutants (15 minutes)
+check-sdk: $(PROGRAMS) $(PAWL_SO) ## run all five client libraries through the same fault scenarios, and check their mutants (15 minutes)
 	@B=$(B) tests/sdk/run quick scrambled mutants
 
 bench-sdk: $(PROGRAMS) $(PAWL_SO) ## compare each library's speed and failover time with etcd's Go client

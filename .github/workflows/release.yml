@@ -64,8 +64,8 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      - run: scripts/deps --java --python
-      - run: packaging/make-artefacts chart wheel jar
+      - run: scripts/deps --java --node --python
+      - run: packaging/make-artefacts chart wheel jar npm
       - uses: actions/upload-artifact@cf430e030ddbb5b0abf93d22962f4752f3646cd9 # v7.0.2
         with:
           name: release-others

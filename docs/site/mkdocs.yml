@@ -43,6 +43,7 @@ nav:
       - Python library: client/python/README.md
       - Go library: client/go/README.md
       - Java library: client/java/README.md
+      - Node.js library: client/node/README.md
       - Shell recipes: docs/develop/recipes.md
       - Key history: docs/develop/history.md
       - Exactly-once writes: docs/develop/exactly-once.md

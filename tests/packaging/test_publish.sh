@@ -29,6 +29,7 @@ go-module = example.com/pawl
 maven-group = example.com
 python-name = example
 python-programs = example-bin
+node-name = example
 maintainer = A & B <pawl@example.com>
 security = pawl@example.com
 registry = example.com'
@@ -38,6 +39,7 @@ go-module = git.second.test/Team/pawl/client/go
 maven-group = test.second.pawl-team
 python-name = second-pawl
 python-programs = second-pawl-bin
+node-name = second-pawl-js
 maintainer = Zoë O'Neill <packages@second.test>
 security = security+pawl@second.test
 registry = registry.second.test:5000/team"
@@ -76,6 +78,7 @@ maven-group = com.example</groupId>
 python-name = pawl
 python-programs = pawl
 python-programs = example
+node-name = pawl
 maintainer = pawl@example.com
 maintainer = A, B <pawl@example.com>
 security =
@@ -159,7 +162,7 @@ build_artefacts() {
     DEB_BUILD_OPTIONS="noopt noautodbgsym parallel=$(nproc)" LTO='' packaging/make-artefacts "$@" \
         >"$dir/artefacts.log" 2>&1
 }
-require "the packages are built" build_artefacts source deb chart wheel jar
+require "the packages are built" build_artefacts source deb chart wheel jar npm
 portable=("pawl-image-$version"-{oci,x86_64,aarch64}.tar
     "pawl-$version"-{linux-{x86_64,aarch64}.tar.gz,lgpl-sources.tar}
     "pawl-$version"-{x86_64,aarch64}-symbols.tar.gz
@@ -179,6 +182,7 @@ for file in "$dir/copy/$artefacts"/*; do
     case $file in
     *.deb) dpkg-deb --extract "$file" . ;;
     *.tar.gz) tar -xf "$file" ;;
+    *-js-*.tgz) tar -xf "$file" ;;
     *.tgz) tar -xf "$file" --one-top-level=chart ;;
     *) python3 -m zipfile --extract "$file" "${file##*.}" ;;
     esac || exit
@@ -188,6 +192,9 @@ check "the jar has the group" test -f jar/META-INF/maven/test.second.pawl-team/p
 check "the jar has the library" test -f jar/pawl/Client.class
 check "the wheel has the library" test -f whl/pawl/__init__.py
 check "the wheel has the name" grep -qx 'Name: second-pawl' whl/second_pawl-*.dist-info/METADATA
+check "the npm package has the library" test -f package/dist/index.js
+check "the npm package has the name" grep -qF '"name": "second-pawl-js"' package/package.json
+check "its guide imports that name" fails grep pawl-client package/README.md
 check "no package has a placeholder" has_no_placeholder
 check "the documents of the Debian packages have no dead link" \
     capture "$sources/tests/packaging/check-links" usr/share/doc/pawl

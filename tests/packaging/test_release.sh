@@ -3,7 +3,7 @@
 # server on this machine, and then downloads it with the commands that set-names gives the documents.
 #
 # A script that copies files takes the place of gh, and skopeo that of docker. The sources, Debian
-# packages and jar are empty files; test_publish.sh builds those. Needs root, `make tarballs` and
+# packages, jar and npm package are empty files; test_publish.sh builds those. Needs root, `make tarballs` and
 # `scripts/deps --channels`.
 cd "$(dirname "$0")/../.." || exit
 . tests/lib.bash
@@ -30,6 +30,7 @@ go-module = $module
 maven-group = test.example
 python-name = rehearsal-client
 python-programs = rehearsal-bin
+node-name = rehearsal-client
 maintainer = A <a@example.test>
 security = a@example.test
 registry = $registry/team
@@ -37,7 +38,7 @@ END
 require "the names are set" capture packaging/set-names
 check "the new blocks stop at their first failure" capture env B=. tests/e2e/guides/test_pasting.sh
 require "the artefacts are built" capture packaging/make-artefacts portable chart wheel
-touch build/artefacts/{"pawl-$version.tar.gz","pawl-server_${version}_amd64.deb",pawl.jar}
+touch build/artefacts/{"pawl-$version.tar.gz","pawl-server_${version}_amd64.deb",pawl.jar,rehearsal-client-0.tgz}
 python3 -m venv "$dir/venv"
 PATH=$dir/venv/bin:$PATH
 require "the tools for the package index" capture pip install httptools msgspec pypiserver twine
@@ -170,9 +171,11 @@ git fetch -q --tags && git tag v0 && echo >>client/go/README.md && tag_release
 check "unchanged libraries may keep their versions" capture publish secret
 check "the release page has the version's notes" prints \
     "--notes $(packaging/release-notes https://127.0.0.1/team/pawl "$version" <NEWS.md)" cat "$dir/gh-arguments"
-echo | tee -a client/go/go.mod >>client/python/src/pawl/testing.py && tag_release
+echo | tee -a client/go/go.mod client/node/src/index.ts >>client/python/src/pawl/testing.py && tag_release
 check "a changed Go library may not" fails_with 'Go library has changed' publish secret
 sed -i 's/@v[0-9.]*/&1/' client/go/README.md && tag_release
 check "nor may a changed Python library" fails_with 'Python library has changed' publish secret
-sed -i 's/^version = "/&1/' client/python/pyproject.toml && tag_release && quietly push_go_tag
+sed -i 's/^version = "/&1/' client/python/pyproject.toml && tag_release
+check "nor may a changed Node.js library" fails_with 'Node.js library has changed' publish secret
+sed -i 's/^  "version": "/&1/' client/node/package.json && packaging/set-names && tag_release && quietly push_go_tag
 check "with new versions, they are accepted" capture publish secret
