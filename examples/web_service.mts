@@ -2,7 +2,6 @@
 //
 // Usage: node web_service.mts PORT
 
-import { once } from "node:events";
 import { createServer } from "node:http";
 import { connect, type Snapshot } from "pawl-client";
 
@@ -39,4 +38,4 @@ async function followSettings(): Promise<void> {
 
 followSettings().catch(() => undefined); // The error is logged, and /livez reports it.
 server.listen(Number(process.argv[2]), "127.0.0.1");
-await Promise.race([once(process, "SIGINT"), once(process, "SIGTERM")]);
+await new Promise((resolve) => process.once("SIGINT", resolve).once("SIGTERM", resolve));

@@ -68,7 +68,7 @@ export class Lifecycle {
 
   halt(): void {
     if (this.isRunning) this.#enter("halted");
-    clearInterval(this.#references === 0 ? this.#keepAlive : undefined);
+    clearInterval(this.#keepAlive); // Whatever is pending now ends without any I/O or timer.
   }
 
   /** Halts the client because of an error from which it cannot recover. */
@@ -90,9 +90,7 @@ export class Lifecycle {
   }
 
   unref(): void {
-    if (--this.#references > 0) return;
-    this.#keepAlive.unref();
-    if (!this.isRunning) clearInterval(this.#keepAlive);
+    if (--this.#references === 0) this.#keepAlive.unref();
   }
 
   get isReferenced(): boolean {

@@ -6,7 +6,6 @@
 import type { IncomingMessage } from "node:http";
 import { connect, type Socket } from "node:net";
 import { clearInterval, setInterval } from "node:timers";
-import type { TLSSocket } from "node:tls";
 import { now } from "./clock.ts";
 import type { Route } from "./member.ts";
 
@@ -54,7 +53,7 @@ export class Link {
       const onEnd = (): void => this.close();
       socket.once("close", onEnd);
       socket.once(tls ? "secureConnect" : "connect", () => {
-        this.#guard(() => tls?.verify(socket as TLSSocket, host));
+        this.#guard(() => tls?.verify(socket, host));
         socket.off("close", onEnd).setNoDelay().unref();
         // A proxy may send the status 408 before it closes an idle connection.
         socket.on("data", () => (this.#reject ? route.member.recordArrival() : this.close()));
@@ -73,7 +72,8 @@ export class Link {
   /** Sends a request, and resolves at the end of its response. A failure closes the connection. */
   request({ path, headers, body }: Request, receiver: Receiver): Promise<IncomingMessage> {
     return new Promise((resolve, reject) => {
-      if (this.#socket.destroyed) throw this.#error ?? new Error("the connection was closed");
+      if (this.#socket.destroyed) this.close();
+      if (this.#error !== undefined) throw this.#error as Error;
       const size = body === undefined ? 0 : Buffer.byteLength(body);
       const fields = ["Host", this.route.member.endpoint.hostHeader, "Connection", "keep-alive"];
       fields.push("User-Agent", "pawl-node", "Pawl-Client", "pawl-node", ...headers);
@@ -84,6 +84,8 @@ export class Link {
       const fail = (error: Error): void => this.close(error);
       this.#reject = reject;
       request.on("error", fail);
+      // Without a listener, this status would end the request with neither a response nor an error.
+      request.on("upgrade", () => fail(new Error("the server has switched protocols")));
       request.on("response", (response) => {
         response.on("error", fail);
         response.on("data", (chunk: Buffer) => this.#guard(() => receiver.onData(chunk)));

@@ -128,7 +128,7 @@ export class Route {
         const first = this.#round % found.length;
         process.nextTick(callback, null, [...found.slice(first), ...found.slice(0, first)]);
       },
-      (error: Error) => process.nextTick(callback, error, []),
+      (error: unknown) => process.nextTick(callback, error, []),
     );
   };
 }

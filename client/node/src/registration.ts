@@ -146,7 +146,10 @@ export class Registration implements AsyncDisposable {
   async #recreate(): Promise<void> {
     const { signal } = this.#closed;
     if (this.#lease?.end) return this.#grant(signal);
-    if (this.#stored) return void (await this.#changed.wait(Infinity, signal));
+    if (this.#stored) {
+ await this.#changed.wait(Infinity, signal);
+ return;
+}
     await this.#writing.acquire(Infinity, signal);
     try {
       await this.#put(0n, signal);

@@ -104,7 +104,7 @@ class TestServer implements AsyncDisposable {
   }
 
   readonly #destroy = (): void => {
-    this.process.kill("SIGKILL");
+    if (this.process.pid) this.process.kill("SIGKILL");
     rmSync(this.#directory, { recursive: true, force: true, maxRetries: 3 });
   };
 }

@@ -1,7 +1,7 @@
 // TLS with the rules of pawlctl: see docs/deploy/tls.md. Each option that Node.js would take from
 // the process is set here, so that no other part of a program can turn off verification.
 
-import { isIP, type TcpNetConnectOpts } from "node:net";
+import { isIP, type Socket, type TcpNetConnectOpts } from "node:net";
 import { resolve } from "node:path";
 import type { SecureContext, TLSSocket } from "node:tls";
 import { messageOf } from "./errors.ts";
@@ -49,10 +49,11 @@ export class Tls {
   }
 
   /** Throws unless the server has a trusted certificate for `host`. Nothing is sent before this. */
-  verify(socket: TLSSocket, host: string): void {
-    const certificate = socket.getPeerX509Certificate();
+  verify(socket: Socket, host: string): void {
     if (this.#skipsVerify) return;
-    if (!certificate || !socket.authorized) throw new Error("the server is not authenticated");
+    const isTrusted = socket instanceof load("node:tls").TLSSocket && socket.authorized;
+    const certificate = isTrusted && socket.getPeerX509Certificate();
+    if (!certificate) throw new Error("the server is not authenticated");
     const name = nameOf(host);
     const match = isIP(name)
       ? certificate.checkIP(name)
