@@ -46,7 +46,7 @@ export function skipTime(ms: number): void {
 
 export function temporaryDirectory(t: TestContext): string {
   const directory = mkdtempSync(join(tmpdir(), "pawl-node-"));
-  t.after(() => rmSync(directory, { recursive: true }));
+  t.after(() => rmSync(directory, { recursive: true, maxRetries: 5 }));
   return directory;
 }
 
@@ -145,6 +145,10 @@ export class Proxy {
   async next(name: string): Promise<Exchange> {
     await until(() => this.#held.get(name)?.length);
     return this.#held.get(name)!.shift()!;
+  }
+
+  last(name: string): Exchange {
+    return this.seen.findLast((exchange) => exchange.name === name)!;
   }
 
   count(name: string): number {

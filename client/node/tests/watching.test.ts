@@ -52,7 +52,7 @@ test("changes after a future revision skip the earlier ones", async (t) => {
   const changes = client.changes("k", (await other.put("k", "0")) + 1n);
   const first = take(changes);
   await until(() => proxy.count("watch"));
-  assert.equal(requestOf(proxy.seen.at(-1)!).start_revision, "3");
+  assert.equal(requestOf(proxy.last("watch")).start_revision, "3");
   await other.put("k", "1");
   await other.put("k", "2");
   assert.equal((await first).text, "2");
@@ -122,7 +122,7 @@ test("a slow consumer is taken off the stream, and misses nothing", async (t) =>
   const changes = client.changes("k", 0n);
   await other.put("k", "0");
   await take(changes);
-  const stream = proxy.seen.at(-1)!;
+  const stream = proxy.last("watch");
   let puts = 0;
   await until(async () => {
     await other.put("k", String(++puts).padEnd(500_000));
@@ -158,7 +158,9 @@ for (const [name, fields] of [
     proxy.hold("watch");
     const changes = client.changes("k", 1n);
     const first = take(changes);
-    (await proxy.next("watch")).send(fields);
+    const stream = await proxy.next("watch");
+    if (!("created" in fields)) stream.send({ created: true });
+    stream.send(fields);
     proxy.pass("watch");
     await other.put("k", "v");
     assert.equal((await first).text, "v");
@@ -265,7 +267,7 @@ test("an observer sees each leader and value, and no other key", async (t) => {
 });
 
 test("a registered key comes back after a pause, with the last value", async (t) => {
-  const { client, other, proxy } = await setUp(t);
+  const { client, other, proxy, ctl } = await setUp(t);
   await using key = await client.register("web/a", "1", LONG);
   const states: boolean[] = [];
   key.onChange((state) => states.push(state));
@@ -274,8 +276,7 @@ test("a registered key comes back after a pause, with the last value", async (t)
   assert.ok(!key.isRegistered);
   await assert.rejects(key.update("2"), NotApplied);
   await until(() => states.length === 1);
-  await other.delete("web/a");
-  (await proxy.next("renew")).answer({ ttls: ["0", "0"] });
+  await ctl(`lease revoke ${(await other.get("web/a"))!.lease.toString(16)}`);
   proxy.pass("renew");
   await until(async () => key.isRegistered && (await other.get("web/a"))?.text === "2");
   await until(() => states.at(-1));
