@@ -147,9 +147,9 @@ export class Registration implements AsyncDisposable {
     const { signal } = this.#closed;
     if (this.#lease?.end) return this.#grant(signal);
     if (this.#stored) {
- await this.#changed.wait(Infinity, signal);
- return;
-}
+      await this.#changed.wait(Infinity, signal);
+      return;
+    }
     await this.#writing.acquire(Infinity, signal);
     try {
       await this.#put(0n, signal);

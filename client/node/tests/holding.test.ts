@@ -6,6 +6,7 @@ import { syncBuiltinESMExports } from "node:module";
 import os from "node:os";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { now } from "../src/clock.ts";
 import { Fenced, LockLost, NotApplied, type Lock } from "../src/index.ts";
 import { LONG, PATIENT, base64, setUp, skipTime, staysPending, until } from "./setup.ts";
 
@@ -40,7 +41,7 @@ for (const [name, showsLoss] of Object.entries(READERS)) {
 test("a suspend counts towards the TTL, and a step of the wall clock does not", async (t) => {
   const { client } = await setUp(t, PATIENT);
   await using lock = await client.lock("job", LONG);
-  const [wall, boot] = [Date.now(), os.uptime()];
+  const [wall, boot] = [Date.now(), now() / 1000];
   t.mock.method(Date, "now", () => wall + 700_000);
   assert.ok(lock.isHeld);
   t.mock.method(Date, "now", () => wall + 1400_000);

@@ -121,7 +121,7 @@ test("mTLS works with files from Windows, and an error names a rejected certific
   await using client = await connect({ endpoints, ca, cert, key, ...PATIENT });
   await client.put("k", "v");
   const rows: [ConnectOptions, RegExp][] = [
-    [{ ca: `${foreign}/ca.crt` }, /verify|signature/],
+    [{ ca: `${foreign}/ca.crt` }, /self-signed certificate/],
     [{ cert: "", key: "" }, /certificate required/],
   ];
   for (const [options, message] of rows) {

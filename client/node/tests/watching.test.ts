@@ -258,7 +258,7 @@ test("an observer sees each leader and value, and no other key", async (t) => {
   await using lock = await other.lock("db", { ...LONG, owner: "d" });
   await ctl("lock-break db --reason=test");
   const seen = [];
-  while (seen.length < 7) seen.push((await take(leaders))?.text);
+  while (seen.length < 7) seen.push((await take(leaders))?.text.split("\n").at(-1));
   assert.deepEqual(seen, ["a", "b", undefined, "c", undefined, "d", undefined]);
   await until(() => !lock.isHeld);
   const next = assert.rejects(take(leaders), NotApplied);
