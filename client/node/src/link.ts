@@ -81,6 +81,7 @@ export class Link {
       const method = body === undefined ? "GET" : "POST";
       const createConnection = (): Socket => this.#socket;
       const request = new ClientRequest({ method, path, headers: fields, createConnection });
+      request.shouldKeepAlive = true; // Without an agent, Node.js would close the connection.
       const fail = (error: Error): void => this.close(error);
       this.#reject = reject;
       request.on("error", fail);

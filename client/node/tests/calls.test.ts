@@ -141,6 +141,21 @@ test("an invalid argument is rejected before anything is sent", async (t) => {
   assert.equal(proxy.seen.length, 0);
 });
 
+test("consecutive calls share a connection, also after an error", async (t) => {
+  const { client, proxy } = await setUp(t, PATIENT);
+  proxy.hold("range");
+  const sockets = new Set();
+  for (let i = 0; i < 20; i++) {
+    const read = Promise.allSettled([client.get("k")]);
+    const exchange = await proxy.next("range");
+    sockets.add(exchange.request.socket);
+    if (i % 2) exchange.fail(7, "PERMISSION_DENIED");
+    else exchange.answer({});
+    await read;
+  }
+  assert.equal(sockets.size, 1);
+});
+
 test("a write whose response is lost is applied once", async (t) => {
   const { client, proxy } = await setUp(t);
   proxy.hold("put");
