@@ -107,7 +107,7 @@ test("a lock is lost when a renewal returns 0", async (t) => {
 
 test("a signal aborts at the expiry without being read", async (t) => {
   const { client, proxy } = await setUp(t, PATIENT);
-  proxy.hold("renew");
+  proxy.hold("renew", "subscribe");
   await using lock = await client.lock("job", LONG);
   const lost = once(lock.signal, "abort");
   skipTime(600_000);
@@ -238,7 +238,7 @@ test("a writer with a given token is fenced by that holder", async (t) => {
 
 test("a release aborts the signal, is no loss, and is idempotent", async (t) => {
   const { client, proxy } = await setUp(t);
-  const lock = await client.lock("job", { ...LONG, delayMs: 5000 });
+  const lock = await client.lock("job", LONG);
   const { signal } = lock;
   await Promise.all([lock.release(), lock.release()]);
   assert.deepEqual([lock.isHeld, lock.loss, signal.aborted], [false, undefined, true]);
