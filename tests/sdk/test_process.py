@@ -33,10 +33,13 @@ def test_many_locks_cost_little_and_survive_the_leader(start, name, cluster):
     def bulk_stats():
         held, views, threads = map(int, client("bulk-stats").split())
         assert threads <= THREADS_MAX
-        assert count_descriptors(client) - LIBUV_DESCRIPTORS * (name == "uvloop") <= DESCRIPTORS_MAX
+        assert count_descriptors(client) - of_runtime <= DESCRIPTORS_MAX
         return held, views
 
     client = start(endpoints=cluster.endpoints)
+    client.wait_until_started()
+    # Node.js has several event loops of its own, and the client has opened nothing yet.
+    of_runtime = {"node": count_descriptors(client), "uvloop": LIBUV_DESCRIPTORS}.get(name, 0)
     assert client("lock gate ttl=600").isdigit()
     assert client(f"bulk {LOCKS} {WAITERS} {VIEWS} ttl={BULK_TTL_S}") == "ok"
     until(lambda: len(cluster.queue("gate")) == 1 + WAITERS)
