@@ -1,10 +1,20 @@
 // The iterators over changes and over the leaders of an election.
 
+import { now } from "./clock.ts";
 import type { Engine } from "./engine.ts";
 import type { WatchEvent } from "./messages.ts";
 import { Mirror } from "./mirror.ts";
 import { Change, prefixRange, type KeyRange, type KeyValue } from "./values.ts";
+import { nextTurn } from "./waiting.ts";
 import { Watch } from "./watch.ts";
+
+const TIME_SLICE_MS = 5; // For how long a backlog may keep the event loop.
+
+/** Lets renewals and other work run, and returns the end of the next time slice. */
+async function takeTurns(): Promise<number> {
+  await nextTurn();
+  return now() + TIME_SLICE_MS;
+}
 
 export async function* followChanges(
   engine: Engine,
@@ -15,9 +25,10 @@ export async function* followChanges(
   using watch = new Watch(engine, keys, after > 0n ? after : 0n, signal);
   await watch.checkAccess();
   for (;;) {
-    for (const { kv, isDelete } of await watch.next()) {
-      const turn = engine.life.takeTurns();
-      if (turn) await turn;
+    const events = await watch.next();
+    let sliceEnd = now() + TIME_SLICE_MS;
+    for (const { kv, isDelete } of events) {
+      if (now() > sliceEnd) sliceEnd = await takeTurns();
       signal?.throwIfAborted();
       engine.life.checkOpen();
       if (kv.modRevision <= after) continue; // The access check may have lowered the position.
@@ -55,9 +66,10 @@ export async function* followLeaders(
   for (;;) {
     const revisions = [...Map.groupBy(await mirror.advance(), ({ kv }) => kv.modRevision).values()];
     if (revisions.length === 0) rebuild();
+    let sliceEnd = now() + TIME_SLICE_MS;
     for (const events of revisions.length > 0 ? revisions : [[]]) {
       events.forEach(apply);
-      await engine.life.takeTurns();
+      if (now() > sliceEnd) sliceEnd = await takeTurns();
       signal?.throwIfAborted();
       engine.life.checkOpen();
       if (first()?.key === leader?.key && first()?.modRevision === leader?.modRevision) continue;

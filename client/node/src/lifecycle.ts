@@ -7,11 +7,8 @@
 // A closing client rejects new work, but still renews and revokes leases.
 
 import { setInterval, clearInterval } from "node:timers";
-import { now } from "./clock.ts";
 import { ClusterIdMismatch, NotApplied, messageOf } from "./errors.ts";
-import { Condition, TIMER_MAX_MS, nextTurn } from "./waiting.ts";
-
-const TIME_SLICE_MS = 5; // For how long the backlog of an iterator may keep the event loop.
+import { Condition, TIMER_MAX_MS } from "./waiting.ts";
 
 /** Receives a client's messages. `console` and the loggers of pino and winston all fit. */
 export interface Logger {
@@ -32,7 +29,6 @@ export class Lifecycle {
   #failure: NotApplied | undefined;
   #references = 0;
   #listeners: Promise<unknown> = Promise.resolve();
-  #yieldedAt = -Infinity;
 
   constructor(logger: Logger) {
     this.#logger = logger;
@@ -110,12 +106,6 @@ export class Lifecycle {
   /** Sleeps, but returns early if the state changes. */
   async sleep(ms: number, signal?: AbortSignal): Promise<void> {
     if (this.isRunning) await this.#ended.wait(ms, signal);
-  }
-
-  /** Returns a promise if a backlog must now let renewals and other work run. */
-  takeTurns(): Promise<void> | undefined {
-    if (now() < this.#yieldedAt + TIME_SLICE_MS) return undefined;
-    return nextTurn().then(() => void (this.#yieldedAt = now()));
   }
 
   log(level: keyof Logger, message: string): void {

@@ -46,6 +46,8 @@ async function etcd3() {
     privateKey: read("KEY"),
   };
   const grpcOptions = { "grpc.max_receive_message_length": -1 };
+  // gRPC would send the address as the server name, which Node.js refuses.
+  if (credentials) grpcOptions["grpc.ssl_target_name_override"] = "pawl.test";
   const client = new Etcd3({ hosts: urls, credentials, grpcOptions });
   let onChange;
   return {
