@@ -116,6 +116,37 @@ static bool is_suspicious(const struct splitbrain *s,
            !is_known(s, h->from);
 }
 
+static void suspect(struct splitbrain *s, uint64_t cluster, raft_id peer)
+{
+    s->state = SPLITBRAIN_SUSPECTS;
+    s->peer_cluster = cluster;
+    s->peer = peer;
+}
+
+static void suspect_later(struct splitbrain *s, raft_id peer)
+{
+    for (size_t i = 0; i < s->n_waiting; i++) {
+        if (s->waiting[i] == peer) {
+            return;
+        }
+    }
+    if (s->n_waiting < ARRAY_LENGTH(s->waiting)) {
+        s->waiting[s->n_waiting++] = peer;
+    }
+}
+
+static void suspect_next(struct splitbrain *s)
+{
+    s->state = SPLITBRAIN_IDLE;
+    while (s->state == SPLITBRAIN_IDLE && s->n_waiting > 0) {
+        raft_id peer = s->waiting[--s->n_waiting];
+
+        if (!is_known(s, peer)) {
+            suspect(s, s->options->cluster_id, peer);
+        }
+    }
+}
+
 void splitbrain_on_hello(struct splitbrain *s, const Pawl__Peer__V1__Hello *h,
                          const char *peer_address)
 {
@@ -125,10 +156,12 @@ void splitbrain_on_hello(struct splitbrain *s, const Pawl__Peer__V1__Hello *h,
                        h->from, h->cluster, peer_address);
         s->foreign_peer_ms = clock_ms();
     }
-    if (s->state == SPLITBRAIN_IDLE && is_suspicious(s, h)) {
-        s->state = SPLITBRAIN_SUSPECTS;
-        s->peer_cluster = h->cluster;
-        s->peer = h->from;
+    if (s->state == SPLITBRAIN_IDLE) {
+        if (is_suspicious(s, h)) {
+            suspect(s, h->cluster, h->from);
+        }
+    } else if (h->cluster == s->options->cluster_id && is_suspicious(s, h)) {
+        suspect_later(s, h->from);
     }
 }
 
@@ -196,8 +229,11 @@ bool splitbrain_tick(struct splitbrain *s)
     case SPLITBRAIN_READING:
         break;
     case SPLITBRAIN_HAS_READ:
-        s->state = SPLITBRAIN_IDLE;
-        return is_suspicion_confirmed(s);
+        if (is_suspicion_confirmed(s)) {
+            return true;
+        }
+        suspect_next(s);
+        break;
     }
     return false;
 }

@@ -33,6 +33,10 @@ struct splitbrain {
     /* The sender of the suspicious Hello, unless the state is IDLE. */
     uint64_t peer_cluster;
     raft_id peer;
+    /* The suspects of this cluster that wait for their turn. Unlike a member of
+     * another cluster, they stay connected, and so send no further Hello. */
+    raft_id waiting[32];
+    size_t n_waiting;
     uint64_t wait_ticks; /* ticks for which clients are still delayed */
     /* Describes a recent peer from another cluster; or is empty. */
     char foreign_peer[128];

@@ -250,6 +250,19 @@ TEST(F06_first_clients_wait_for_a_peer_but_not_until_their_timeout)
     ck_assert_uint_le(waited_ms, 2500);
 }
 
+/* The first peer is suspected only because this member has applied nothing. In
+ * run 1 the second peer is as innocent. */
+TEST(R2_cleared_suspect_does_not_hide_an_unknown_member, .runs = 2)
+{
+    start(SAME_CLUSTER | LAGS | IS_LISTED);
+    for (int i = 0; i < 100; i++) {
+        receive_hello();
+    }
+    situation &= _i == 0 ? ~(unsigned)IS_LISTED : ~0u;
+    receive_hello();
+    ck_assert(stops() == (_i == 0));
+}
+
 int main(void)
 {
     logger_set_level(LOG_ERROR);
