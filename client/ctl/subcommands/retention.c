@@ -228,10 +228,11 @@ const struct ctl_subcommand ctl_retention_subcommands[] = {
      .min = 1, .max = 1, .expected = "a prefix", .method = "Retention/Add",
      .run = run_add},
     {"retention", "compact", "PREFIX REVISION",
-     "discard a prefix's history before REVISION",
-     "REVISION may also be a time, such as 365d or 2026-01-31. An old value\n"
-     "stays readable until the cluster is compacted past it too; see\n"
-     "'pawlctl compaction'. Exits with 3 if PREFIX is not retained.\n",
+     "discard a prefix's older history",
+     "The history then begins at REVISION, which may also be a time, such as\n"
+     "365d or 2026-01-31. An old value stays readable until the cluster is\n"
+     "compacted past it too; see 'pawlctl compaction'. Exits with 3 if\n"
+     "PREFIX is not retained.\n",
      .min = 2, .max = 2, .expected = "a prefix and a revision",
      .method = "Retention/Compact", .prepare = prepare_compact,
      .run = run_compact},

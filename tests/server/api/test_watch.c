@@ -425,7 +425,7 @@ TEST(watch_inside_a_retained_prefix_starts_before_the_compacted_revision)
     expect(&s, "1 created @11\n1 canceled compacted=3 @0\n");
     watch_from(&s, "a", "c", 3);
     expect(&s, "2 created @11\n2 canceled compacted=11 @0\n");
-    rq.range_end = (ProtobufCBinaryData){1, (uint8_t[]){0}};
+    rq.range_end = (ProtobufCBinaryData){1, (uint8_t[1]){}};
     create(&s, rq);
     expect(&s, "3 created @11\n3 canceled compacted=11 @0\n");
     close_stream(&s);
