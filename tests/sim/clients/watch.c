@@ -186,7 +186,10 @@ void watch_check_progress(struct cluster *c, struct watch *w, int64_t revision)
 {
     const struct model_pair *p = next_change(c, w);
 
-    check_not_compacted(c, w);
+    /* A heartbeat may precede the cancellation, but must not pass w->next. */
+    if (revision >= w->next) {
+        check_not_compacted(c, w);
+    }
     if (w->is_joining || (p != nullptr && p->mod_revision <= revision) ||
         revision > c->model.revision) {
         oracle_fail(&c->oracle,
