@@ -109,11 +109,8 @@ export class Lifecycle {
   }
 
   log(level: keyof Logger, message: string): void {
-    try {
-      this.#logger[level](`pawl: ${message}`);
-    } catch {
-      // A broken logger must not stop the renewal of leases.
-    }
+    // A logger that throws or rejects must not stop the renewal of leases, or end the process.
+    Promise.try(() => this.#logger[level](`pawl: ${message}`)).catch(() => undefined);
   }
 
   /** Calls a listener once all earlier calls of the client's listeners have finished. */

@@ -286,15 +286,19 @@ test("a registered key comes back after a pause, with the last value", async (t)
   assert.equal((await other.get("web/a"))?.text, "taken");
 });
 
-test("a listener or logger that fails stops no other listener", async (t) => {
-  const fail = (): never => assert.fail("on purpose");
-  const { client, other } = await setUp(t, { logger: { warn: fail, error: fail } });
-  await using key = await client.register("web/a", "1", LONG);
-  const states: boolean[] = [];
-  key.onChange(fail);
-  key.onChange(() => Promise.reject(new Error("on purpose")));
-  key.onChange((state) => states.push(state));
-  await other.delete("web/a");
-  await until(() => states.length === 2);
-  assert.deepEqual(states, [false, true]);
-});
+const FAILURES = {
+  throws: (): never => assert.fail("on purpose"),
+  rejects: () => Promise.reject(new Error("on purpose")),
+};
+for (const [how, fail] of Object.entries(FAILURES)) {
+  test(`a listener or logger that ${how} stops no other listener`, async (t) => {
+    const { client, other } = await setUp(t, { logger: { warn: fail, error: fail } });
+    await using key = await client.register("web/a", "1", LONG);
+    const states: boolean[] = [];
+    key.onChange(fail);
+    key.onChange((state) => states.push(state));
+    await other.delete("web/a");
+    await until(() => states.length === 2);
+    assert.deepEqual(states, [false, true]);
+  });
+}
