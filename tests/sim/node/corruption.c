@@ -414,11 +414,6 @@ static raft_index common_end(const struct cluster *c)
             end--;
         }
         end = corruption_is_unrepaired(p) || p->corruption.metadata ? 0 : end;
-        /* If the others compact the entry, the log loses its tail. */
-        if (c->options.log_keep_entries < LOG_IS_KEPT &&
-            !machines_have_quorum_without(c, p)) {
-            end = 0;
-        }
         n++;
     }
     return n > 1 ? end : 0; /* a single member cannot be repaired */
@@ -529,6 +524,16 @@ static void restart_some_corrupt(struct cluster *c)
 }
 
 /*
+ * If the others compact the entry, the log loses its tail. The members that are
+ * still intact must then elect a leader.
+ */
+static bool may_corrupt_entry(const struct cluster *c, const struct process *p)
+{
+    return is_member(c, p) && (c->options.log_keep_entries >= LOG_IS_KEPT ||
+                               machines_have_quorum_without(c, p));
+}
+
+/*
  * F3: corrupt a different entry on each member. In half of the cases all
  * members stop and have to repair each other; else some do, and a scrub detects
  * the rest, or nothing does.
@@ -545,7 +550,7 @@ static void corrupt_disjoint_entries(struct cluster *c, const struct process *p)
     }
     for (unsigned i = 0; i < n; i++) {
         move_wal(&c->processes[i]);
-        n_done += is_member(c, &c->processes[i]) &&
+        n_done += may_corrupt_entry(c, &c->processes[i]) &&
                   corrupt_one_entry(c, p, &c->processes[i], end - i, n);
     }
     c->stats.disjoint += n_done > 1;
