@@ -13,7 +13,7 @@ replicas: 3
 # pawl-replicas.
 readReplicas: 0
 
-# pawld derives its quota from the memory limit: see "Memory and disk" in the guide.
+# pawld derives its quota from the memory limit: see "Install" in the guide.
 # A CPU limit would delay heartbeats.
 resources:
   requests:
