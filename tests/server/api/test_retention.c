@@ -230,6 +230,46 @@ TEST(rejected_request_does_not_raise_the_feature_level, .setup = users_setup)
     ck_assert_uint_eq(applier_level(one_node.applier), LEVEL_RETENTION);
 }
 
+static void start_hash(struct call *x)
+{
+    users_start(x, "/etcdserverpb.Maintenance/Hash", nullptr, "{}");
+}
+
+static uint32_t wait_for_hash(struct call *x)
+{
+    ck_assert_int_eq(call_wait(x), GRPC_OK);
+    return x->hash->hash;
+}
+
+/* The hash takes many steps, so the rows of its first steps are removed before
+ * its last one. */
+TEST(hash_is_of_the_rows_before_or_after_the_compaction_of_a_prefix,
+     .setup = one_node_setup_with_threads)
+{
+    static char value[256 << 10];
+    uint32_t before, during, after;
+    struct call x;
+
+    memset(value, 'v', sizeof(value) - 1);
+    call(RETENTION "Add", nullptr, "{\"prefix\":<a/>}");
+    for (int revision = 2; revision <= 100; revision++) {
+        one_node_put("a/k", value, 0);
+    }
+    one_node_apply(users_command("{\"compact\":{\"revision\":100}}"));
+    start_hash(&x);
+    before = wait_for_hash(&x);
+
+    start_hash(&x);
+    one_node_settle();
+    call(RETENTION "Compact", nullptr, "{\"prefix\":<a/>,\"revision\":100}");
+    during = wait_for_hash(&x);
+
+    start_hash(&x);
+    after = wait_for_hash(&x);
+    ck_assert_uint_ne(after, before);
+    ck_assert(during == before || during == after);
+}
+
 int main(void)
 {
     return suite_run(setup_with_history, one_node_teardown);
