@@ -2,7 +2,7 @@
 
 import { hostname, userInfo } from "node:os";
 import type { Engine } from "./engine.ts";
-import { Fenced, PawlError, type LockLost } from "./errors.ts";
+import { Fenced, LockLost, PawlError } from "./errors.ts";
 import type { Hold } from "./hold.ts";
 import { traceOf } from "./lifecycle.ts";
 import { PUT } from "./messages.ts";
@@ -157,7 +157,15 @@ async function runHolding<T>(
 }
 
 export async function withLock<T>(engine: Engine, request: LockRequest, work: Work<T>): Promise<T> {
-  return runHolding(engine, await new Waiter(engine, request).acquire(), request, work);
+  const hold = await new Waiter(engine, request).acquire();
+  try {
+    return await runHolding(engine, hold, request, work);
+  } catch (error) {
+    const { loss } = hold;
+    if (!loss || error === loss) throw error;
+    // Many libraries report an aborted signal with an error of their own.
+    throw new LockLost(loss.message, { cause: error });
+  }
 }
 
 export async function lead<T>(engine: Engine, request: LockRequest, work: Work<T>): Promise<T> {

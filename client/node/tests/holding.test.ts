@@ -289,19 +289,30 @@ test("close asks a holder to stop, and only the release passes the lock on", asy
 });
 
 test("withLock returns the result, and keeps an error of the work", async (t) => {
-  const { client, other } = await setUp(t);
+  const { client } = await setUp(t);
   assert.equal(await client.withLock("job", (lock) => lock.name), "job");
-  const work = async (lock: Lock): Promise<void> => {
-    await other.deletePrefix("job/");
-    await until(() => !lock.isHeld);
-    throw new SyntaxError("of the work");
-  };
-  await assert.rejects(client.withLock("job", work), SyntaxError);
   await assert.rejects(
     client.withLock("job", (l) => l.put("k", ""), { shared: true }),
     Fenced,
   );
   assert.deepEqual(await client.queue("job"), []);
+});
+
+test("after a loss, an error of the work is the cause of LockLost", async (t) => {
+  const { client, other } = await setUp(t);
+  const own = new SyntaxError("of the work");
+  const causeAfterLoss = async (errorOf: (lock: Lock) => unknown): Promise<unknown> => {
+    const work = async (lock: Lock): Promise<void> => {
+      await other.deletePrefix("job/");
+      await until(() => !lock.isHeld);
+      throw errorOf(lock);
+    };
+    const error = await client.withLock("job", work).catch((error: unknown) => error);
+    assert.ok(error instanceof LockLost);
+    return error.cause;
+  };
+  assert.equal(await causeAfterLoss(() => own), own);
+  assert.equal(await causeAfterLoss((lock) => lock.signal.reason), undefined);
 });
 
 const ENDINGS: Record<string, (lock: Lock) => unknown> = {
