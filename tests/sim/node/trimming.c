@@ -39,8 +39,10 @@ void trimming_record_entry(struct cluster *c, const struct model_outcome *m)
     c->stats.prefixes_removed += now->n_prefixes < was->n_prefixes;
     c->stats.prefixes_compacted += has_shortened && !m->is_own;
     c->stats.prefixes_limited += has_shortened && m->is_own;
-    /* Without quotas, the limit is above the history of any run. */
-    if (has_shortened && m->is_own && !c->options.has_limits) {
+    /* Only a quota or a small volume brings the limit below the history of a
+     * run. */
+    if (has_shortened && m->is_own && !c->options.has_limits &&
+        c->options.volume_bytes == 0) {
         oracle_fail(&c->oracle,
                     "E6: entry %" PRIu64 " of the leader compacts a prefix "
                     "that is within its limit",
