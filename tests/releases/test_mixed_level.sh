@@ -28,7 +28,10 @@ check "a compaction needs no new member" prints_exactly "compacted revision $fir
 
 require "n1 is upgraded" switch n1 "$new"
 require "n2 is upgraded" switch n2 "$new"
+member_stop "$dir" n4 TERM # Of two old members, the error may name either.
 check "an old voter prevents the first prefix" is_rejected_for n3
+member_restart "$dir" n4
+require "the old read replica serves again" until_true at n4 is_healthy
 require "n3 is upgraded" switch n3 "$new"
 check "so does an old read replica" is_rejected_for n4
 member_stop "$dir" n4 TERM
