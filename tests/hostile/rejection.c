@@ -68,6 +68,7 @@ static const char *const effect_texts[] = {EFFECTS(AS_TEXT)};
 struct view {
     uint64_t effects[N_EFFECTS];
     raft_index index;
+    unsigned level;
     const struct rpc_method *method;
     uint64_t n_errors; /* of that method */
 };
@@ -115,6 +116,7 @@ static struct view look(const struct trial *t)
     struct leases *leases = applier_leases(a);
     struct view v = {.effects = {EFFECTS(AS_VALUE)},
                      .index = applier_index(a),
+                     .level = applier_level(a),
                      .method = t->method};
 
     rpc_server_each_method(run->member->clients, count_errors, &v);
@@ -249,6 +251,12 @@ static void check_request(struct trial *t, const struct cause *cause)
         before.effects[DIGEST] = after.effects[DIGEST];
         before.effects[SENDER_SHARE] +=
             slot->slot != 0 && slots != lease_used_slots(leases, t->session);
+    }
+    /* An entry raises the feature level even if its fence or session fails,
+     * because an older release could not apply it. */
+    if (after.level > before.level &&
+        (cause->has_old_token || cause->has_ended_session)) {
+        before.effects[DIGEST] = after.effects[DIGEST];
     }
     for (size_t i = 0; i < N_EFFECTS; i++) {
         if (after.effects[i] != before.effects[i]) {
