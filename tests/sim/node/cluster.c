@@ -713,20 +713,48 @@ void cluster_expect(struct cluster *c, uint64_t bound_us,
     expect(c, bound_us, done, claim);
 }
 
-/*
- * Each new leader extends all leases by a full TTL, and a member that joins
- * late, to replace another, may cause an election.
- */
-static void let_leases_end(struct cluster *c, uint64_t bound_us)
+/* Returns the highest term in which a member leads, or 0. The count of
+ * elections cannot serve instead: it rises only in the next event loop
+ * iteration of the winner. */
+static raft_term leader_term(const struct cluster *c)
 {
-    uint64_t elections;
-    int leaders = 0;
+    raft_term term = 0;
 
-    do {
-        elections = c->stats.elections;
-        run_until(c, cluster_now(c) + bound_us, leases_are_gone);
-    } while (!c->oracle.failed && !leases_are_gone(c) &&
-             c->stats.elections > elections && ++leaders < 10);
+    for (unsigned i = 0; i < c->n_slots; i++) {
+        const struct process *p = &c->processes[i];
+
+        if (process_leads(p)) {
+            term = MAX(term, raft_current_term(node_raft(p->node)));
+        }
+    }
+    return term;
+}
+
+static bool some_member_leads(const struct cluster *c)
+{
+    return leader_term(c) != 0;
+}
+
+/*
+ * Each new leader extends all leases by a full TTL, and no lease ends without a
+ * leader. A member that joins late, to replace another, may cause an election,
+ * and so may a leader that only now finds its state.db corrupt.
+ */
+static void let_leases_end(struct cluster *c, uint64_t expiry_us,
+                           uint64_t bound_us)
+{
+    bool is_repeated = true;
+
+    for (int i = 0; i < 10 && is_repeated && !c->oracle.failed; i++) {
+        uint64_t elections = c->stats.elections;
+
+        run_until(c, cluster_now(c) + expiry_us, leases_are_gone);
+        if (leases_are_gone(c)) {
+            return;
+        }
+        is_repeated = c->stats.elections > elections || !some_member_leads(c);
+        expect(c, bound_us, some_member_leads, "a member leads");
+    }
     if (!c->oracle.failed && c->model.n_leases > 0) {
         oracle_fail(&c->oracle,
                     "I2: %zu leases without keepalives are alive: "
@@ -752,23 +780,6 @@ static int count_by_priority(const struct cluster *c, int sign)
              sign * ((int)p->flags.priority - (int)leader->flags.priority) > 0;
     }
     return leader != nullptr ? n : -1;
-}
-
-/* Returns the highest term in which a member leads, or 0. The count of
- * elections cannot serve instead: it rises only in the next event loop
- * iteration of the winner. */
-static raft_term leader_term(const struct cluster *c)
-{
-    raft_term term = 0;
-
-    for (unsigned i = 0; i < c->n_slots; i++) {
-        const struct process *p = &c->processes[i];
-
-        if (process_leads(p)) {
-            term = MAX(term, raft_current_term(node_raft(p->node)));
-        }
-    }
-    return term;
 }
 
 static bool best_voter_leads(const struct cluster *c)
@@ -833,7 +844,7 @@ static void check_liveness(struct cluster *c)
      * drift, the grace period of a new leader, and a second attempt to revoke
      * (I2, I10).
      */
-    let_leases_end(c, ttl_us + timeout_us + 5000000);
+    let_leases_end(c, ttl_us + timeout_us + 5000000, bound_us);
     if (o->has_priorities) {
         let_leadership_settle(c, bound_us, timeout_us);
     }
