@@ -746,13 +746,13 @@ static void let_leases_end(struct cluster *c, uint64_t expiry_us,
     bool is_repeated = true;
 
     for (int i = 0; i < 10 && is_repeated && !c->oracle.failed; i++) {
-        uint64_t elections = c->stats.elections;
+        raft_term term = leader_term(c);
 
         run_until(c, cluster_now(c) + expiry_us, leases_are_gone);
         if (leases_are_gone(c)) {
             return;
         }
-        is_repeated = c->stats.elections > elections || !some_member_leads(c);
+        is_repeated = term == 0 || leader_term(c) != term;
         expect(c, bound_us, some_member_leads, "a member leads");
     }
     if (!c->oracle.failed && c->model.n_leases > 0) {
